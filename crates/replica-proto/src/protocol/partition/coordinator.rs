@@ -1,41 +1,38 @@
 //! Client requests: coordinating reads and writes, and replying to other coordinators.
 //!
-//! | Part | Owns |
-//! |---|---|
-//! | [`PendingReads`] | queries and write-backs |
-//! | [`Writes`] | the events that wait for acknowledgements, and the idempotency keys |
-//! | [`Jobs`] | the queue of each key's operations ([`Command::Execute`]), with its ballot |
-//! | [`Sweep`] | the removal of expired values |
+//! Start with [`write`](mod@write) and [`read`], which follow a plain request from start to end.
 //!
-//! No part changes another. A request can pass through several: a write may start with a query, and
-//! a queued operation becomes a read or a write. The module [`flows`] has those transitions.
+//! | Modules | Contents |
+//! |---|---|
+//! | [`state`] | the requests in flight |
+//! | [`limits`], [`sessions`] | the checks of any request |
+//! | [`issuing`], [`sending`], [`verdicts`] | the steps of a write in detail |
+//! | [`ordering`], [`contested`], [`retries`], [`resending`] | the exceptions of a write |
+//! | [`linearizable`], [`sloppy`] | the levels with further steps |
+//! | [`atomic`], [`executions`], [`ballots`] | operations that read and then write ([`Command::Execute`]) |
+//! | [`interruptions`], [`expiry`] | timeouts, new epochs, and the removal of expired values |
 
-mod attempt;
+mod atomic;
 mod ballots;
+mod contested;
 mod executions;
 mod expiry;
-mod flows;
-mod hedging;
-mod jobs;
+mod interruptions;
+mod issuing;
 mod limits;
-mod operations;
-mod pending_reads;
-mod pending_writes;
-mod reads;
-mod reissuing;
-mod requests;
+mod linearizable;
+mod ordering;
+mod read;
 mod resending;
-mod responder;
 mod retries;
 mod sending;
 pub(super) mod sessions;
 mod sloppy;
+mod state;
 #[cfg(test)]
 mod tests;
-mod timer;
-mod turns;
-mod write_backs;
-mod writes;
+mod verdicts;
+mod write;
 
 use super::clock_skew;
 use super::context::Context;
@@ -43,18 +40,14 @@ use crate::api::{
     Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId,
 };
 use crate::protocol::message::Message;
-use expiry::Sweep;
-pub(super) use flows::Coordinator;
-use jobs::Jobs;
 pub(super) use limits::replicas_needed;
-use operations::Operations;
-use pending_reads::PendingReads;
-use pending_writes::PendingWrites;
-use requests::{Job, NewWrite, Reader};
-pub(super) use responder::{Query, answer_write_back, judge_write};
-use sending::CatchUps;
-use timer::Timer;
-use writes::Writes;
+pub(super) use linearizable::answer_write_back;
+pub(super) use read::Query;
+pub(super) use state::Coordinator;
+use state::{
+    CatchUps, Job, Jobs, NewWrite, Operations, PendingReads, PendingWrites, Reader, Sweep, Timer,
+    Writes,
+};
 
 impl<P: Policy> Coordinator<P> {
     pub(super) fn new(config: &Config, random: u64) -> Self {

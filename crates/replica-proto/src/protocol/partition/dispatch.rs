@@ -3,7 +3,6 @@
 mod sync;
 mod upgraded;
 
-use crdt::causal::{Dot, DotStore as _};
 use crdt::store::{Listing, OwnerView};
 use crdt::{ReplicaId, Timestamp};
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use super::coordinator::{self, Query};
 use super::membership::{Admission, Role};
 use super::{Partition, State};
 use crate::api::identity::position_of;
-use crate::api::{MAX_NODES, NodeId, OperationId, Policy};
+use crate::api::{MAX_NODES, NodeId, Policy};
 use crate::protocol::message::{Envelope, Message, StoreListing};
 
 /// What a message says about the sender of an anti-entropy reply.
@@ -186,14 +185,7 @@ impl<P: Policy> Partition<P> {
                 operation,
             } => {
                 let operation = operation.map(|a| (a, envelope.view == *cx.members.view()));
-                let listing = listing.as_deref();
-                let reads = &mut self.coordinator.reads;
-                if reads.note_reply(cx, from, read, listing, operation) {
-                    if let Some(listing) = listing {
-                        self.join(listing);
-                    }
-                    self.coordinator.continue_read(&mut self.cx, read);
-                }
+                self.handle_read_answer(from, read, listing.as_deref(), operation);
             }
             Message::WriteBack { read, listing } => {
                 self.join(&listing);
@@ -297,11 +289,11 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Joins a delta from a peer, and returns whether the causal context grew.
-    fn join(&mut self, listing: &StoreListing<P::Cell>) -> bool {
+    pub(super) fn join(&mut self, listing: &StoreListing<P::Cell>) -> bool {
         self.join_and_visit(listing, |_| ())
     }
 
-    fn join_and_visit(
+    pub(super) fn join_and_visit(
         &mut self,
         listing: &StoreListing<P::Cell>,
         visit: impl FnMut(&P::Cell),
@@ -314,33 +306,5 @@ impl<P: Policy> Partition<P> {
         }
         let cx = &mut self.cx;
         cx.local.join(listing, cx.now, &mut cx.counters, visit)
-    }
-
-    /// Joins another coordinator's write. A serving node replies whether the write took effect.
-    fn handle_write(
-        &mut self,
-        from: NodeId,
-        dot: Dot,
-        listing: &StoreListing<P::Cell>,
-        operations: &[(OperationId, Dot)],
-    ) {
-        let mut verdict = None;
-        self.join_and_visit(listing, |cell| {
-            verdict = Some(P::verdict((!cell.is_bottom()).then_some(cell), dot));
-        });
-        for (id, dot) in operations {
-            self.coordinator
-                .writes
-                .operations
-                .record_event(&self.cx, *id, *dot);
-        }
-        if let (Listing::Key(listing), Some(verdict)) = (listing, verdict)
-            && self.lifecycle.is_ready()
-        {
-            let answer = coordinator::judge_write(&mut self.cx, from, dot, listing, verdict);
-            if let Some(answer) = answer {
-                self.cx.send(from, answer);
-            }
-        }
     }
 }

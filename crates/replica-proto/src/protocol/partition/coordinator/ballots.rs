@@ -15,11 +15,11 @@ use crdt::store::{Claim, KeyListing, Listing};
 use crdt::{Edit, ReplicaId, Timestamp};
 use std::sync::Arc;
 
-use super::jobs::{Executed, Jobs};
-use super::requests::Job;
-use super::responder::{Query, judge_below_fence, send_state};
+use super::read::{Query, send_state};
 use super::sessions;
-use super::writes::reply_written;
+use super::state::{Executed, Job, Jobs};
+use super::verdicts::judge_below_fence;
+use super::write::reply_written;
 use crate::api::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict, node_of};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::Waiter;

@@ -6,13 +6,9 @@ use std::collections::VecDeque;
 
 use super::ballots;
 use super::expiry::removes_expired;
-use super::jobs::{Executed, Jobs, Round};
 use super::limits::{check_reachable, replicas_needed};
-use super::pending_reads::Purpose;
-use super::requests::Job;
 use super::sessions;
-use super::timer::Timer;
-use super::writes::Writes;
+use super::state::{Executed, Job, Jobs, Purpose, Round, Timer, Writes};
 use crate::api::{Floor, Level, Met, Mode, Policy, RequestError};
 use crate::protocol::partition::context::Context;
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crdt::causal::DotStore as _;
 
 use super::sending::broadcast;
-use super::writes::Writes;
+use super::state::{Sweep, Writes};
 use crate::api::{Execution, NodeId, Policy};
 use crate::protocol::partition::context::Context;
 
@@ -19,15 +19,6 @@ const BATCH_PAUSE_MS: u64 = 20;
 
 /// The number of sync intervals for which a replica leaves expired keys to each replica before it.
 const TAKEOVER_INTERVALS: u64 = 20;
-
-/// The progress of the removals.
-#[derive(Debug, Default)]
-pub(super) struct Sweep {
-    /// When the next batch starts, if that is before the next sync interval.
-    pub(super) due_ms: Option<u64>,
-    /// The last key whose remains were examined.
-    cursor: Option<Bytes>,
-}
 
 impl Sweep {
     /// Removes one batch of expired values and one of remains. The node must be serving.

@@ -1,6 +1,6 @@
 //! The checks that reject a request before it starts, and the replicas that its level needs.
 
-use super::operations::Operations;
+use super::state::Operations;
 use crate::api::panics::caught;
 use crate::api::{ClockKind, Command, Config, Level, Mode, Policy, Request, RequestError};
 use crate::protocol::partition::clock_skew;

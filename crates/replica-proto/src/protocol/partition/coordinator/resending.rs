@@ -1,15 +1,14 @@
-//! Sending a write again, to a replica that is silent or has refused its delta.
+//! Writes without enough replies: sending them again, and failing them at their deadline.
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Dot};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::attempt::Attempt;
-use super::sending::{CatchUp, send};
+use super::sending::send;
 use super::sloppy;
-use super::writes::Writes;
-use crate::api::{Level, NodeId, Policy};
+use super::state::{Attempt, CatchUp, PendingWrite, Writes};
+use crate::api::{Level, NodeId, Policy, RequestError};
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
 
@@ -95,6 +94,35 @@ impl<P: Policy> Writes<P> {
         }
         for key in resend {
             cx.retransmit(self.sent_ms(&key), |cx| self.resend(cx, &key));
+        }
+    }
+
+    pub(super) fn fail_expired(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        let now = cx.now;
+        for (request, answered) in self.pending.remove(key, |r| r.timer.has_expired(now)) {
+            let error = RequestError::Deadline {
+                answered,
+                needed: request.needed,
+                may_take_effect: true,
+            };
+            cx.reply(request.id, Err(error));
+        }
+    }
+
+    pub(super) fn abort(
+        &mut self,
+        cx: &mut Context<P>,
+        is_aborted: impl Fn(&PendingWrite<P::Write>) -> bool,
+    ) {
+        for key in self.pending.keys() {
+            for (request, acknowledged) in self.pending.remove(&key, &is_aborted) {
+                let error = RequestError::NoMajority {
+                    acknowledged,
+                    needed: request.needed,
+                    may_take_effect: true,
+                };
+                cx.reply(request.id, Err(error));
+            }
         }
     }
 

@@ -7,224 +7,152 @@
 //! replica that has made this report does not execute the write either. One replica that knows the
 //! event is enough to complete the retry.
 
-use bytes::Bytes;
-use crdt::causal::{CausalContext, Dot, Knows as _};
-use smallvec::SmallVec;
-use std::collections::BTreeSet;
+use crdt::Timestamp;
+use crdt::causal::{Dot, DotStore as _};
 
-use super::operations::{Operations, Record};
-use super::requests::NewWrite;
-use crate::api::{NodeId, OperationAnswer, OperationId, Policy, RequestError};
+use super::limits::{check_reachable, replicas_needed};
+use super::state::{
+    Attempt, Coordinator, EventStatus, NewWrite, PendingWrite, Purpose, Record, Resolution, Retry,
+    Writes, has_arrived,
+};
+use super::verdicts::confirms_cell;
+use super::write::reply_written;
+use crate::api::{Floor, NodeId, OperationAnswer, OperationId, Policy, RequestError, Verdict};
 use crate::protocol::partition::context::Context;
+use crate::protocol::partition::local_state::Update;
 
-/// A write that waits for the other replicas to report whether it was executed.
-#[derive(Debug)]
-pub(super) struct Retry<W> {
-    pub(super) write: NewWrite<W>,
-    /// The events that replicas have reported. There can be several, because one may be lost.
-    found: SmallVec<[Dot; 1]>,
-    /// The replicas that have reported the write as not executed since the view last changed.
-    not_executed: BTreeSet<NodeId>,
-}
-
-/// What the earlier attempts of a retried write have done.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Resolution {
-    Executed(Dot),
-    NotExecuted,
-}
-
-impl<W> Retry<W> {
-    pub(super) fn new(write: NewWrite<W>) -> Self {
-        Self {
-            write,
-            found: SmallVec::new(),
-            not_executed: BTreeSet::new(),
-        }
-    }
-
-    /// Returns the error for a retry that could not be resolved.
-    pub(super) fn failure(&self, replicas: u32) -> RequestError {
-        RequestError::OutcomeUnknown {
-            denied: self.not_executed.len() + 1,
-            owners: replicas as usize,
-        }
-    }
-
-    /// Forgets the "not executed" reports after a change of the view.
+impl<P: Policy> Coordinator<P> {
+    /// Handles a write that must not be issued now, and returns whether `write` is one.
     ///
-    /// Their sender may now be fenced, or may still have accepted writes from a fenced incarnation.
-    pub(super) fn forget_reports(&mut self) {
-        self.not_executed.clear();
-    }
-
-    /// Records a replica's report. `is_current` says whether its view equalled this node's.
-    pub(super) fn note(&mut self, from: NodeId, answer: OperationAnswer, is_current: bool) {
-        match answer {
-            OperationAnswer::Done(dot) if self.found.contains(&dot) => {}
-            OperationAnswer::Done(dot) => self.found.push(dot),
-            OperationAnswer::NotHere if is_current => {
-                self.not_executed.insert(from);
-            }
-            OperationAnswer::NotHere | OperationAnswer::Forgotten => {}
-        }
-    }
-}
-
-impl Operations {
-    /// Records that the operation `id` was executed as the event `dot`.
-    pub(crate) fn record_event<P: Policy>(&mut self, cx: &Context<P>, id: OperationId, dot: Dot) {
-        self.forget_other_lost_event(cx, id, dot);
-        self.record(id, Record::Done(dot));
-    }
-
-    /// Imports the operations that a source of a recovery remembers, given oldest first.
-    pub(crate) fn import_all<P: Policy>(
+    /// Such a write was already executed, or the other replicas must be asked first.
+    pub(super) fn intercept_retry(
         &mut self,
-        cx: &Context<P>,
-        all: &[(OperationId, Option<Dot>)],
-    ) {
-        for (later, &(id, dot)) in all.iter().rev().enumerate() {
-            if let Some(dot) = dot {
-                self.forget_other_lost_event(cx, id, dot);
-            }
-            let record = dot.map_or(Record::NotExecuted, Record::Done);
-            self.import(id, record, later);
-        }
-    }
-
-    pub(super) fn resolve<P: Policy>(
-        &self,
-        cx: &Context<P>,
-        retry: &Retry<P::Write>,
-    ) -> Option<Resolution> {
-        let own = self.event_of(retry.write.operation_id()?);
-        let mut found = own.into_iter().chain(retry.found.iter().copied());
-        if let Some(dot) = found.find(|dot| has_arrived(cx, &retry.write.key, *dot)) {
-            return Some(Resolution::Executed(dot));
-        }
-        if own.is_some_and(|dot| !is_lost(cx, dot)) {
-            return None;
-        }
-        let all_agree = cx.peers().all().all(|n| retry.not_executed.contains(&n));
-        (all_agree && self.is_authoritative()).then_some(Resolution::NotExecuted)
-    }
-
-    /// Returns the remembered event of an operation.
-    ///
-    /// If that event is permanently lost, the operation is marked as not executed instead.
-    pub(super) fn surviving_event<P: Policy>(
-        &mut self,
-        cx: &Context<P>,
-        id: OperationId,
-    ) -> Option<Dot> {
-        let dot = self.event_of(id)?;
-        if is_lost(cx, dot) {
-            self.forget_event(id);
-            return None;
-        }
-        Some(dot)
-    }
-
-    /// Makes room for `dot` if the operation is remembered with another event that is lost.
-    fn forget_other_lost_event<P: Policy>(&mut self, cx: &Context<P>, id: OperationId, dot: Dot) {
-        let held = self.event_of(id);
-        if held.is_some_and(|held| held != dot && is_lost(cx, held)) {
-            self.forget_event(id);
-        }
-    }
-}
-
-/// Returns whether an event is permanently lost.
-///
-/// A recovery imports operations without their events. So a replica may remember an event that no
-/// surviving replica ever received.
-fn is_lost<P: Policy>(cx: &Context<P>, dot: Dot) -> bool {
-    let event: CausalContext = std::iter::once(dot).collect();
-    !cx.lost_of(&event).is_empty()
-}
-
-pub(super) fn has_arrived<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> bool {
-    cx.local.knowledge().of_key(key).knows(dot) && !is_lost(cx, dot)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::timer::Timer;
-    use super::*;
-    use crate::api::{Config, Lww, LwwWrite, Operation};
-    use crate::protocol::Now;
-    use crdt::ReplicaId;
-    use crdt::store::Closed;
-
-    const ID: OperationId = OperationId::new(1);
-
-    fn node() -> (Operations, Context<Lww>) {
-        let cx = Context::new(Config::new(NodeId(1), 3), 1, Now::default());
-        (Operations::new(cx.config.operation_memory, false), cx)
-    }
-
-    fn retry() -> Retry<LwwWrite> {
-        let (_, cx) = node();
-        let delete = LwwWrite {
-            value: None,
-            timestamp: None,
+        cx: &mut Context<P>,
+        write: &NewWrite<P::Write>,
+    ) -> bool {
+        let Some(operation) = write.operation else {
+            return false;
         };
-        Retry::new(NewWrite {
-            operation: Some(Operation {
-                id: ID,
-                is_retry: true,
-            }),
-            ..NewWrite::unawaited(Bytes::new(), delete, Timer::new(&cx, None))
+        let event = self.writes.operations.surviving_event(cx, operation.id);
+        if let Some(dot) = event.filter(|dot| has_arrived(cx, &write.key, *dot)) {
+            self.writes.complete_executed(cx, write, dot);
+            return true;
+        }
+        let is_first_attempt =
+            self.writes.operations.get(operation.id).is_none() && !operation.is_retry;
+        if event.is_none() && (write.is_cleared || is_first_attempt) {
+            return false;
+        }
+        self.writes
+            .operations
+            .record(operation.id, Record::NotExecuted);
+        cx.counters.operations_asked_about += 1;
+        let retry = Retry::new(NewWrite {
+            queried_after: Some(cx.local.replica().own_counter()),
+            ..write.clone()
+        });
+        let purpose = Purpose::Retry(Box::new(retry));
+        let session = (Floor::default(), write.met);
+        self.query(cx, purpose, write.key.clone(), 1, session, write.timer);
+        true
+    }
+
+    /// Returns this node's report on an operation that the replica `from` is about to execute.
+    ///
+    /// If this node is about to execute the same operation, the lower node ID goes first. This node
+    /// then either reports nothing or aborts its own attempt.
+    pub(super) fn report_operation(
+        &mut self,
+        cx: &mut Context<P>,
+        from: NodeId,
+        id: OperationId,
+    ) -> Option<OperationAnswer> {
+        if let Some(dot) = self.writes.operations.surviving_event(cx, id) {
+            return Some(OperationAnswer::Done(dot));
+        }
+        let own_attempts = self.reads.select(|read| read.operation() == Some(id));
+        if !own_attempts.is_empty() && cx.config.node < from {
+            return None;
+        }
+        self.abort_reads(cx, &own_attempts);
+        self.writes.operations.record(id, Record::NotExecuted);
+        Some(if self.writes.operations.is_authoritative() {
+            OperationAnswer::NotHere
+        } else {
+            OperationAnswer::Forgotten
         })
     }
 
-    #[test]
-    fn not_executed_report_counts_only_under_the_current_view() {
-        let mut retry = retry();
-        retry.note(NodeId(2), OperationAnswer::NotHere, false);
-        retry.note(NodeId(2), OperationAnswer::Forgotten, true);
-        assert!(retry.not_executed.is_empty());
-        retry.note(NodeId(2), OperationAnswer::NotHere, true);
-        assert!(retry.not_executed.contains(&NodeId(2)));
-        let denied = 2;
-        let owners = 3;
-        let unknown = RequestError::OutcomeUnknown { denied, owners };
-        assert_eq!(retry.failure(3), unknown, "this node counts too");
-        let event = Dot::new(ReplicaId(1), 1);
-        for _ in 0..2 {
-            retry.note(NodeId(3), OperationAnswer::Done(event), false);
-        }
-        assert_eq!(retry.found[..], [event], "once");
-    }
-
-    #[test]
-    fn new_event_replaces_a_remembered_event_only_if_that_is_lost() {
-        let [surviving, lost] = [1, 2].map(|number| Dot::new(ReplicaId(number), 1));
-        for (held, is_replaced) in [(surviving, false), (lost, true)] {
-            let (mut operations, mut cx) = node();
-            let mut closed = Closed::default();
-            closed.record(lost.replica, &CausalContext::default());
-            operations.record_event(&cx, ID, held);
-            cx.local.merge_closed(&closed);
-            let event = Dot::new(ReplicaId(3), 1);
-            operations.record_event(&cx, ID, event);
-            let expected = if is_replaced { event } else { held };
-            assert_eq!(operations.event_of(ID), Some(expected));
+    /// Completes or executes a retried write, if the reports show which is right.
+    pub(super) fn finish_retry(&mut self, cx: &mut Context<P>, read: u64) {
+        let Some(Purpose::Retry(retry)) = self.reads.purpose(read) else {
+            return;
+        };
+        let Some(resolution) = self.writes.operations.resolve(cx, retry) else {
+            return;
+        };
+        let Some(Purpose::Retry(retry)) = self.reads.remove(read).and_then(|p| p.purpose) else {
+            return;
+        };
+        let mut write = retry.write;
+        match resolution {
+            Resolution::Executed(dot) => self.writes.complete_executed(cx, &write, dot),
+            Resolution::NotExecuted => {
+                cx.counters.operations_begun += 1;
+                write.is_cleared = true;
+                self.start_write(cx, &write);
+            }
         }
     }
+}
 
-    /// The node that issued the event may be silent and still have it.
-    #[test]
-    fn retry_waits_for_a_remembered_event_that_has_not_arrived() {
-        let (mut operations, cx) = node();
-        let mut retry = retry();
-        for peer in [2, 3] {
-            retry.note(NodeId(peer), OperationAnswer::NotHere, true);
+impl<P: Policy> Writes<P> {
+    /// Completes a write that was already executed as `dot`, once enough replicas know that event.
+    ///
+    /// Nothing is issued, even if another write has won over the event since. A client that retries
+    /// cannot tell whether the other write came before or after its own.
+    fn complete_executed(&mut self, cx: &mut Context<P>, write: &NewWrite<P::Write>, dot: Dot) {
+        cx.counters.operations_found += 1;
+        let needed = replicas_needed(&cx.config, write.level, cx.config.write_quorum);
+        if let Err(error) = check_reachable(cx, needed) {
+            return cx.reply(write.request, Err(error));
         }
-        let resolution = operations.resolve(&cx, &retry);
-        assert_eq!(resolution, Some(Resolution::NotExecuted));
-        operations.record_event(&cx, ID, Dot::new(ReplicaId(9), 1));
-        assert_eq!(operations.resolve(&cx, &retry), None);
+        if let Some(id) = write.operation_id() {
+            self.operations.record_event(cx, id, dot);
+        }
+        let cell = cx.local.cell(&write.key);
+        let is_confirmed =
+            |cell: &P::Cell| cell.is_live(dot) && confirms_cell(cx, &write.key, cell);
+        let has_fence = needed > 1 && cx.fences.bound(&write.key) > Timestamp::default();
+        if has_fence && !cell.is_some_and(is_confirmed) {
+            return cx.reply(write.request, Err(RequestError::Preempted));
+        }
+        let status = match P::verdict(cell, dot) {
+            // This includes a later event of the same writer. Nothing is reissued, so both count.
+            Verdict::Holds(_) => EventStatus::Held,
+            Verdict::Lost(_) => EventStatus::Lost,
+        };
+        let is_ordered = Self::is_ordered(&cx.config, write);
+        let request = PendingWrite {
+            id: write.request,
+            dot,
+            timestamp: cell.and_then(P::time_of).unwrap_or_default(),
+            needed,
+            took_effect: is_ordered || status != EventStatus::Lost,
+            reissue: None,
+            has_no_effect_if_lost: P::BY_TIME && !is_ordered,
+            operation: write.operation_id(),
+            executed: None,
+            fallback: None,
+            met: write.met,
+            timer: write.timer,
+        };
+        if needed == 1 {
+            return reply_written(cx, &write.key, &request, request.timestamp, 1);
+        }
+        let attempt = Attempt::new(dot, (cx.local.id(), status), None);
+        self.pending.insert(&write.key, request, attempt);
+        let update = Update::whole(cx.local.replica().list_known(write.key.clone()));
+        self.send_pending(cx, dot, &update);
     }
 }

@@ -1,25 +1,19 @@
-//! Sending writes to the other replicas: as a whole value, or as a delta if the value is large.
+//! Sending a write to the other replicas: as a whole value, or as a delta if the value is large.
 
-use bytes::Bytes;
 use crdt::causal::Dot;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::state::Writes;
 use crate::api::{NodeId, OperationId, Policy};
 use crate::protocol::message::Message;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
 
-/// The latest catch-up of each replica and key.
-///
-/// A replica that has missed one delta refuses all later ones. One catch-up covers them all.
-pub(super) type CatchUps = BTreeMap<(NodeId, Bytes), CatchUp>;
-
-#[derive(Debug)]
-pub(super) struct CatchUp {
-    /// Refusals of this node's events up to this counter are ignored until the time `until_ms`.
-    pub(super) counter: u64,
-    pub(super) until_ms: u64,
+impl<P: Policy> Writes<P> {
+    /// Sends a pending event to all peers, with the idempotency keys of the writes it can complete.
+    pub(super) fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
+        send_to_all(cx, dot, update, &self.pending.operations_completed_by(dot));
+    }
 }
 
 /// Sends a write that needs no acknowledgement.

@@ -10,9 +10,9 @@ use crdt::store::Listing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::attempt::Attempt;
-use super::pending_reads::PendingReads;
-use crate::api::{Level, NodeId, Policy};
+use super::sending::broadcast;
+use super::state::{Attempt, Coordinator, NewWrite, PendingReads, Timer, Writes};
+use crate::api::{ClockKind, Level, NodeId, Policy};
 use crate::protocol::HintMessage;
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::context::Context;
@@ -20,6 +20,80 @@ use crate::protocol::resending::Delivery;
 
 /// After this many retransmissions, a sloppy read returns what it has.
 const MAX_RESENDS: u8 = 3;
+
+impl<P: Policy> Coordinator<P> {
+    /// Handles a message from a stand-in. The node must be serving.
+    pub(crate) fn handle_hint(
+        &mut self,
+        cx: &mut Context<P>,
+        from: NodeId,
+        message: HintMessage<P::Cell>,
+    ) {
+        let is_stand_in = cx.members.may_stand_in(&cx.config, from);
+        if cx.config.clock != ClockKind::Caller || !is_stand_in {
+            return;
+        }
+        match message {
+            HintMessage::Kept { dot } => {
+                if let Some(completed) = self.writes.pending.note_kept(from, dot) {
+                    self.reply_completed(cx, completed);
+                }
+            }
+            HintMessage::HandOff { number, listing } => {
+                if let Some(key) = self.writes.apply_hint(cx, &listing) {
+                    cx.send(from, Message::Hint(HintMessage::HandedOff { key, number }));
+                }
+            }
+            HintMessage::ReadAnswer { read, listing } => {
+                if let Some(listing) = listing {
+                    self.writes.apply_hint(cx, &listing);
+                }
+                let pending = self.reads.get_mut(read);
+                if pending.is_some_and(|pending| pending.sloppy.note_reply(from)) {
+                    self.finish_read(cx, read);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Makes the sloppy reads wait for stand-ins instead of replicas that have become unreachable.
+    pub(super) fn redirect_sloppy_reads(&mut self, cx: &mut Context<P>) {
+        let reachable = cx.reachable_replicas();
+        for read in self.reads.select(|r| r.is_sloppy() && r.needed > reachable) {
+            if let Some(pending) = self.reads.get_mut(read) {
+                pending.needed = reachable;
+            }
+            self.reads.query_stand_ins(cx, read);
+            self.finish_read(cx, read);
+        }
+    }
+}
+
+impl<P: Policy> Writes<P> {
+    /// Applies a hinted write and returns its key, unless it is not a write to this partition.
+    fn apply_hint(
+        &mut self,
+        cx: &mut Context<P>,
+        listing: &StoreListing<P::Cell>,
+    ) -> Option<Bytes> {
+        let (key, write) = hinted_write::<P>(listing)?;
+        if cx.config.placement().partition_of(key) != cx.config.partition {
+            return None;
+        }
+        let held = cx.local.cell(key).and_then(P::write_of);
+        if held.as_ref() != Some(&write) {
+            let write = NewWrite::unawaited(key.clone(), write, Timer::new(cx, None));
+            // A write at or below the horizon is dropped.
+            if let Ok(issued) = self.issue(cx, &write, 1)
+                && let Some(update) = &issued.update
+            {
+                broadcast(cx, issued.attempt.dot, update);
+            }
+        }
+        Some(key.clone())
+    }
+}
 
 impl<P: Policy> PendingReads<P> {
     /// Asks the stand-ins for their hints, and makes the read wait for their replies.
@@ -66,8 +140,20 @@ pub(super) fn stand_ins_for<P: Policy>(cx: &Context<P>, level: Level) -> usize {
     }
 }
 
+/// Asks stand-ins to keep a new write that needs more replicas than are reachable.
+pub(super) fn replace_unreachable<P: Policy>(
+    cx: &mut Context<P>,
+    level: Level,
+    needed: usize,
+    dot: Dot,
+    listing: &Arc<StoreListing<P::Cell>>,
+) {
+    let missing = needed.saturating_sub(cx.reachable_replicas());
+    send_hints(cx, dot, listing, missing.min(stand_ins_for(cx, level)));
+}
+
 /// Asks up to `count` stand-ins to keep a write.
-pub(super) fn send_hints<P: Policy>(
+fn send_hints<P: Policy>(
     cx: &mut Context<P>,
     dot: Dot,
     listing: &Arc<StoreListing<P::Cell>>,
@@ -110,9 +196,7 @@ pub(super) fn resend_hints<P: Policy>(
     );
 }
 
-pub(super) fn hinted_write<P: Policy>(
-    listing: &StoreListing<P::Cell>,
-) -> Option<(&Bytes, P::Write)> {
+fn hinted_write<P: Policy>(listing: &StoreListing<P::Cell>) -> Option<(&Bytes, P::Write)> {
     match listing {
         Listing::Key(listing) => Some((listing.key(), P::write_of(listing.cell())?)),
         Listing::Interval(_) => None,

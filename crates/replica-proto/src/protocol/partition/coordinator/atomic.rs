@@ -1,4 +1,4 @@
-//! Queued operations, from their key's queue to a read, a write or a round.
+//! Operations that queue for their key, from the queue to a read, a write or an atomic round.
 
 use bytes::Bytes;
 use crdt::Timestamp;
@@ -6,13 +6,12 @@ use crdt::causal::DotStore as _;
 use crdt::store::{Claim, Listing};
 use std::sync::Arc;
 
-use super::super::ballots::answer_waiting;
-use super::super::executions::{Next, meets_fence, next_step};
-use super::super::pending_reads::{PendingRead, Purpose};
-use super::super::requests::{Job, NewWrite, Reader};
-use super::super::sessions;
-use super::super::write_backs::WriteBack;
-use super::Coordinator;
+use super::ballots::answer_waiting;
+use super::executions::{Next, meets_fence, next_step};
+use super::sessions;
+use super::state::{
+    Coordinator, Job, NewWrite, PendingRead, PendingReads, Purpose, Reader, WriteBack,
+};
 use crate::api::{Mode, NodeId, Policy, node_of};
 use crate::protocol::message::StoreListing;
 use crate::protocol::partition::ballot_log::Ballot;
@@ -20,12 +19,7 @@ use crate::protocol::partition::context::Context;
 
 impl<P: Policy> Coordinator<P> {
     /// Adds an operation to the queue of `key`, and starts it if it is the first.
-    pub(in super::super) fn enqueue(
-        &mut self,
-        cx: &mut Context<P>,
-        key: &Bytes,
-        job: Job<P::Write>,
-    ) {
+    pub(super) fn enqueue(&mut self, cx: &mut Context<P>, key: &Bytes, job: Job<P::Write>) {
         self.jobs.push_back(key, job);
         self.advance(cx, key);
     }
@@ -222,6 +216,19 @@ impl<P: Policy> Coordinator<P> {
             queue.paused_until_ms = 0;
             queue.refusals = 0;
             self.advance(cx, key);
+        }
+    }
+}
+
+impl<P: Policy> PendingReads<P> {
+    /// Collects the promises for a ballot again, now that the key has the digest `live`.
+    fn prepare_again(&mut self, cx: &mut Context<P>, read: u64, live: u128) {
+        if let Some(mut pending) = self.remove(read) {
+            pending.replies.clear();
+            pending.refusals.clear();
+            pending.queried_digest = live;
+            let (_, query) = self.insert(pending);
+            cx.send_to_peers(&query);
         }
     }
 }

@@ -8,15 +8,26 @@ use bytes::Bytes;
 use crdt::causal::Dot;
 use crdt::store::Listing;
 
-use super::super::limits::replicas_needed;
-use super::super::pending_reads::{PendingRead, Purpose};
-use super::super::responder::judge_write;
-use super::super::sessions;
-use super::super::sloppy;
-use super::Coordinator;
-use crate::api::{Level, Policy, RequestError};
+use super::limits::replicas_needed;
+use super::state::{Coordinator, Hedge, Jobs, PendingRead, PendingReads, Purpose};
+use super::verdicts::confirms;
+use super::write::judge_write;
+use super::{sessions, sloppy};
+use crate::api::{Level, NodeId, Policy, RequestError};
 use crate::protocol::message::Message;
 use crate::protocol::partition::context::Context;
+
+/// The reads whose timers have fired.
+#[derive(Default)]
+struct DueReads<C> {
+    sloppy: Vec<u64>,
+    /// The rounds whose ballots a replica has refused.
+    refused: Vec<u64>,
+    expired: Vec<u64>,
+    /// The queries and the write-backs to retransmit, each with the time when it was first sent.
+    queries: Vec<(u64, NodeId, Message<C>)>,
+    write_backs: Vec<(u64, u64)>,
+}
 
 impl<P: Policy> Coordinator<P> {
     /// Fails the requests that are past their deadline, and retransmits for the others if due.
@@ -244,5 +255,112 @@ const fn timed_out(answered: usize, needed: usize) -> RequestError {
         answered,
         needed,
         may_take_effect: false,
+    }
+}
+
+impl<P: Policy> PendingReads<P> {
+    /// Advances all timers, and sends the queries of overdue hedged reads.
+    fn run_timers(&mut self, cx: &mut Context<P>) -> DueReads<P::Cell> {
+        let mut due = DueReads::default();
+        let mut due_ms = None;
+        due.sloppy =
+            self.select(|read| read.is_sloppy() && cx.now.elapsed_ms >= read.timer.next_ms());
+        for (read, pending) in self.iter_mut() {
+            if pending.timer.has_expired(cx.now) {
+                due.expired.push(read);
+                continue;
+            }
+            let resending = &mut pending.timer.resending;
+            if cx.fetcher.is_busy(cx.now.elapsed_ms) {
+                resending.await_reply(&cx.config, cx.now.elapsed_ms);
+            }
+            let resends = resending.take_due(cx.now.elapsed_ms);
+            let sent_ms = resending.sent_ms;
+            let is_open = pending.purpose.is_some();
+            let is_due = |hedge: &mut Hedge| is_open && hedge.due_ms <= cx.now.elapsed_ms;
+            if let Some(hedge) = pending.hedge.take_if(is_due)
+                && !resends
+            {
+                for peer in cx.peers().all().filter(|it| !hedge.queried.contains(it)) {
+                    cx.send(peer, pending.query(read));
+                }
+            }
+            pending.schedule(&mut due_ms);
+            match &pending.purpose {
+                Some(Purpose::WriteBack(_)) if resends => due.write_backs.push((sent_ms, read)),
+                Some(_) if resends && !pending.refusals.is_empty() => due.refused.push(read),
+                Some(purpose) if resends => {
+                    // A replica that has replied may know more by now. A session or a retry may be
+                    // waiting for that.
+                    let to_all = !pending.floor.is_bottom() || matches!(purpose, Purpose::Retry(_));
+                    let is_queried = |peer: &NodeId| to_all || !pending.replies.contains_key(peer);
+                    let peers = cx.peers().all().filter(is_queried);
+                    due.queries
+                        .extend(peers.map(|peer| (sent_ms, peer, pending.query(read))));
+                }
+                _ => {}
+            }
+        }
+        self.due_ms = due_ms;
+        due
+    }
+
+    /// Drops the replies to a read. Returns `false` if it is a write-back that this node may no
+    /// longer confirm.
+    fn reset(&mut self, cx: &Context<P>, read: u64, jobs: &Jobs<P>) -> bool {
+        let Some(pending) = self.get_mut(read) else {
+            return false;
+        };
+        pending.replies.clear();
+        pending.refusals.clear();
+        pending.hedge = None;
+        let config = &cx.config;
+        let round = pending.purpose.as_ref().filter(|it| it.is_round());
+        let first = round.and_then(|_| jobs.job(&pending.key, 0));
+        let level = first.map_or(pending.met.level, |job| job.met.level);
+        let writers = replicas_needed(config, level, config.write_quorum);
+        let writers = writers.max(config.write_quorum as usize);
+        let mut is_confirmed = true;
+        pending.needed = match &mut pending.purpose {
+            Some(Purpose::Retry(retry)) => {
+                retry.forget_reports();
+                1
+            }
+            Some(Purpose::WriteBack(back)) => {
+                is_confirmed = confirms(cx, back.start_again());
+                writers
+            }
+            Some(Purpose::Ballot(..)) => writers,
+            Some(Purpose::Write(_)) if level != Level::One => config.read_quorum as usize,
+            _ => replicas_needed(config, level, config.read_quorum),
+        };
+        is_confirmed
+    }
+}
+
+impl<P: Policy> PendingRead<P> {
+    /// Returns the most specific error that applies to a read that cannot complete.
+    fn failure(
+        &self,
+        cx: &Context<P>,
+        too_few: impl Fn(usize, usize) -> RequestError,
+    ) -> RequestError {
+        if let Some(Purpose::Retry(retry)) = &self.purpose {
+            return retry.failure(cx.config.replication_factor);
+        }
+        let answered = self.answered();
+        let known = cx.local.replica().events_of_key(&self.key);
+        let missing = self.floor.context.difference(&known);
+        let lost = sessions::check_nothing_lost(cx, &self.floor);
+        match (lost, missing.ranges().next()) {
+            (Err(lost), _) => lost,
+            (Ok(()), Some(first)) if answered >= self.needed => RequestError::SessionUnmet {
+                partition: cx.config.partition,
+                missing: missing.event_count(),
+                first: Dot::new(first.replica, first.first).to_string(),
+                answered,
+            },
+            _ => too_few(answered, self.needed),
+        }
     }
 }

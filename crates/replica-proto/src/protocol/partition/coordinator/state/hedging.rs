@@ -16,24 +16,24 @@ type Replicas = SmallVec<[NodeId; 2]>;
 
 /// The replicas that hedged reads query first.
 #[derive(Debug, Default)]
-pub(super) struct Hedging {
-    pub(super) is_on: bool,
+pub(crate) struct Hedging {
+    pub(crate) is_on: bool,
     /// The replicas that completed the latest read that queried all of them.
-    pub(super) fastest: Replicas,
+    pub(crate) fastest: Replicas,
     reads_since_survey: u32,
 }
 
 /// The state of a read that has not queried all replicas yet.
 #[derive(Debug)]
-pub(super) struct Hedge {
-    pub(super) queried: Replicas,
+pub(crate) struct Hedge {
+    pub(crate) queried: Replicas,
     /// When to query the other replicas.
-    pub(super) due_ms: u64,
+    pub(crate) due_ms: u64,
 }
 
 impl Hedging {
     /// Chooses the replicas that a new read queries first, or returns `None` if it queries all.
-    pub(super) fn choose<P: Policy>(&mut self, cx: &Context<P>, needed: usize) -> Option<Hedge> {
+    pub(crate) fn choose<P: Policy>(&mut self, cx: &Context<P>, needed: usize) -> Option<Hedge> {
         self.reads_since_survey = (self.reads_since_survey + 1) % READS_PER_SURVEY;
         let are_usable = self.fastest.len() + 1 == needed
             && self

@@ -26,14 +26,14 @@ use crate::protocol::partition::membership::Membership;
 /// Otherwise the coordinator reissues the write, and only the new event can complete it. Only the
 /// latest pending write is reissued, and never a completed one.
 #[derive(Debug)]
-pub(super) struct PendingWrites<W, C> {
+pub(crate) struct PendingWrites<W, C> {
     /// Methods sort what they collect from this map, so that no output depends on the hash.
     by_key: HashMap<Bytes, Box<KeyWrites<W, C>>, FixedState>,
     /// The key of each event that may complete requests.
     keys: HashMap<Dot, Bytes, FixedState>,
     count: usize,
     /// No timer of a write fires before this time. It may be earlier than the first timer.
-    pub(super) due_ms: Option<u64>,
+    pub(crate) due_ms: Option<u64>,
 }
 
 /// The pending writes of one key.
@@ -46,15 +46,15 @@ struct KeyWrites<W, C> {
 }
 
 /// The requests that an event has completed.
-pub(super) struct Completed<W> {
-    pub(super) key: Bytes,
-    pub(super) requests: VecDeque<PendingWrite<W>>,
+pub(crate) struct Completed<W> {
+    pub(crate) key: Bytes,
+    pub(crate) requests: VecDeque<PendingWrite<W>>,
     /// The number of nodes that count for each request.
-    pub(super) counts: SmallVec<[usize; 1]>,
+    pub(crate) counts: SmallVec<[usize; 1]>,
     /// Whether the event has lost at any replica.
-    pub(super) has_lost: bool,
+    pub(crate) has_lost: bool,
     /// Whether a replica has objected to any event of the key.
-    pub(super) is_contested: bool,
+    pub(crate) is_contested: bool,
 }
 
 /// Returns whether `event` can complete a request that waits for `awaited`. It must be the same
@@ -117,7 +117,7 @@ impl<W, C> Default for KeyWrites<W, C> {
 
 impl<W, C: Clone> PendingWrites<W, C> {
     /// Creates an empty table. Clients choose the keys, so they must not know `hash_seed`.
-    pub(super) fn new(hash_seed: u64) -> Self {
+    pub(crate) fn new(hash_seed: u64) -> Self {
         Self {
             by_key: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             keys: HashMap::default(),
@@ -126,29 +126,29 @@ impl<W, C: Clone> PendingWrites<W, C> {
         }
     }
 
-    pub(super) const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.count
     }
 
     /// Returns the keys that have pending writes, in ascending order.
-    pub(super) fn keys(&self) -> Vec<Bytes> {
+    pub(crate) fn keys(&self) -> Vec<Bytes> {
         let mut keys: Vec<_> = self.by_key.keys().cloned().collect();
         keys.sort_unstable();
         keys
     }
 
     /// Returns the pending writes of `key`, in the order of their arrival.
-    pub(super) fn requests(&self, key: &Bytes) -> impl Iterator<Item = &PendingWrite<W>> {
+    pub(crate) fn requests(&self, key: &Bytes) -> impl Iterator<Item = &PendingWrite<W>> {
         self.by_key.get(key).into_iter().flat_map(|w| &w.requests)
     }
 
     /// Returns the newest pending event of each writer of `key`.
-    pub(super) fn newest_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt<C>> {
+    pub(crate) fn newest_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt<C>> {
         let writes = self.by_key.get(key).into_iter();
         writes.flat_map(|w| w.attempts.iter().filter(|a| w.is_newest(a.dot)))
     }
 
-    pub(super) fn newest_of(&self, key: &Bytes, writer: ReplicaId) -> Option<&Attempt<C>> {
+    pub(crate) fn newest_of(&self, key: &Bytes, writer: ReplicaId) -> Option<&Attempt<C>> {
         let attempts = self.by_key.get(key)?.attempts.iter();
         attempts
             .filter(|a| a.dot.replica == writer)
@@ -157,7 +157,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
 
     /// Returns the events on which a contested key depends: the last one, and those of the writes
     /// that would be reissued or repeated.
-    pub(super) fn decisive_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt<C>> {
+    pub(crate) fn decisive_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt<C>> {
         let writes = self.by_key.get(key).filter(|writes| writes.is_contested());
         writes.into_iter().flat_map(|writes| {
             let requests = || writes.requests.iter();
@@ -175,13 +175,13 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Returns the request that the event `dot` was issued for.
-    pub(super) fn request_of(&self, dot: Dot) -> Option<RequestId> {
+    pub(crate) fn request_of(&self, dot: Dot) -> Option<RequestId> {
         let mut requests = self.of_event(dot)?.requests.iter();
         requests.find(|r| r.dot == dot).map(|r| r.id)
     }
 
     /// Returns the idempotency keys of the writes that `dot` can complete, with their events.
-    pub(super) fn operations_completed_by(&self, dot: Dot) -> Vec<(OperationId, Dot)> {
+    pub(crate) fn operations_completed_by(&self, dot: Dot) -> Vec<(OperationId, Dot)> {
         let requests = self.of_event(dot).into_iter().flat_map(|w| &w.requests);
         requests
             .filter(|r| completes(dot, r.dot))
@@ -191,7 +191,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
 
     /// Returns whether a write with an idempotency key waits for an event after `dot`, up to
     /// `held`.
-    pub(super) fn has_operation_between(&self, dot: Dot, held: Dot) -> bool {
+    pub(crate) fn has_operation_between(&self, dot: Dot, held: Dot) -> bool {
         let operations = self.operations_completed_by(held);
         operations.iter().any(|(_, event)| !completes(dot, *event))
     }
@@ -201,7 +201,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     ///
     /// A read may have returned a linearizable write, unless `intersecting` replicas have excluded
     /// it.
-    pub(super) fn to_reissue(
+    pub(crate) fn to_reissue(
         &self,
         dot: Dot,
         intersecting: usize,
@@ -217,7 +217,15 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Adds a request that waits for the event of `attempt`.
-    pub(super) fn insert(&mut self, key: &Bytes, request: PendingWrite<W>, attempt: Attempt<C>) {
+    pub(crate) fn insert(&mut self, key: &Bytes, request: PendingWrite<W>, attempt: Attempt<C>) {
+        debug_assert!(
+            request.needed > 1,
+            "a write that needs no peer does not wait"
+        );
+        debug_assert_eq!(
+            request.dot, attempt.dot,
+            "a request first waits for its own event"
+        );
         request.timer.schedule(&mut self.due_ms);
         self.count += 1;
         self.keys.insert(attempt.dot, key.clone());
@@ -229,7 +237,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Records a new event of `key`, if the key has pending requests.
-    pub(super) fn note_attempt(&mut self, key: &Bytes, attempt: &Attempt<C>) {
+    pub(crate) fn note_attempt(&mut self, key: &Bytes, attempt: &Attempt<C>) {
         if let Some(writes) = self.by_key.get_mut(key) {
             self.keys.insert(attempt.dot, key.clone());
             writes.attempts.push(attempt.clone());
@@ -240,7 +248,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     ///
     /// The lost event must not complete them. Otherwise a write that starts after the reply could
     /// lose to the reissued event, which is not at a quorum yet.
-    pub(super) fn move_requests(
+    pub(crate) fn move_requests(
         &mut self,
         key: &Bytes,
         lost: Dot,
@@ -258,7 +266,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     /// Records the status of `dot` at a replica, and removes the requests that this completes.
     ///
     /// Any `intersecting` replicas include a member of the quorum of every completed write.
-    pub(super) fn note_status(
+    pub(crate) fn note_status(
         &mut self,
         (from, status): (ReplicaId, EventStatus),
         dot: Dot,
@@ -274,15 +282,15 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Returns the attempt of the event `dot`, and its key.
-    pub(super) fn attempt_mut(&mut self, dot: Dot) -> Option<(Bytes, &mut Attempt<C>)> {
+    pub(crate) fn attempt_mut(&mut self, dot: Dot) -> Option<(Bytes, &mut Attempt<C>)> {
         let key = self.keys.get(&dot)?;
         let mut attempts = self.by_key.get_mut(key)?.attempts.iter_mut();
         Some((key.clone(), attempts.find(|a| a.dot == dot)?))
     }
 
-    /// Removes the requests that fences keep the newest event `dot` from completing and that are
+    /// Removes the requests that ballots keep the newest event `dot` from completing and that are
     /// not reissued. Those with a fallback stay until `may_repeat` holds for all their events.
-    pub(super) fn take_fenced(
+    pub(crate) fn take_skipped(
         &mut self,
         dot: Dot,
         reachable: usize,
@@ -308,7 +316,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Records that a stand-in keeps the write `dot`, and removes the requests that this completes.
-    pub(super) fn note_kept(&mut self, from: NodeId, dot: Dot) -> Option<Completed<W>> {
+    pub(crate) fn note_kept(&mut self, from: NodeId, dot: Dot) -> Option<Completed<W>> {
         let (key, attempt) = self.attempt_mut(dot)?;
         if !attempt.stand_ins.contains(&from) {
             attempt.stand_ins.push(from);
@@ -317,7 +325,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Advances all timers. Returns the keys with an expired request, and the keys to retransmit.
-    pub(super) fn run_timers(&mut self, now: Now) -> (Vec<Bytes>, Vec<Bytes>) {
+    pub(crate) fn run_timers(&mut self, now: Now) -> (Vec<Bytes>, Vec<Bytes>) {
         let mut expired = Vec::new();
         let mut resend = Vec::new();
         self.due_ms = None;
@@ -347,7 +355,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     /// Removes the requests of `key` that match `predicate`.
     ///
     /// Returns each with the highest number of nodes that count for it under any one event.
-    pub(super) fn remove(
+    pub(crate) fn remove(
         &mut self,
         key: &Bytes,
         predicate: impl Fn(&PendingWrite<W>) -> bool,
@@ -371,7 +379,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Removes all requests, and returns their IDs.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W, C> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W, C> {
         let mut all: Vec<_> = self.by_key.drain().collect();
         all.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         self.keys = HashMap::default();
@@ -381,8 +389,9 @@ impl<W, C: Clone> PendingWrites<W, C> {
         requests.map(|request| request.id)
     }
 
-    /// Discards the replies of fenced incarnations, and returns their number.
-    pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
+    /// Discards the replies of fenced incarnations, which have lost their data since,
+    /// and returns their number.
+    pub(crate) fn forget_fenced(&mut self, members: &Membership) -> u64 {
         let mut dropped = 0;
         for attempt in self.by_key.values_mut().flat_map(|w| &mut w.attempts) {
             dropped += attempt.forget(|id| members.is_fenced(id)) as u64;
@@ -391,7 +400,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Discards all replies of replicas, and sets how many each request needs from now on.
-    pub(super) fn forget_replies(&mut self, needed: impl Fn(Level) -> usize) {
+    pub(crate) fn forget_replies(&mut self, needed: impl Fn(Level) -> usize) {
         for writes in self.by_key.values_mut() {
             for request in &mut writes.requests {
                 request.needed = needed(request.met.level);
@@ -407,7 +416,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Removes the requests that the replies to `dot` complete.
-    pub(super) fn take_completed(&mut self, key: Bytes, dot: Dot) -> Option<Completed<W>> {
+    pub(crate) fn take_completed(&mut self, key: Bytes, dot: Dot) -> Option<Completed<W>> {
         let writes = self.by_key.get_mut(&key)?;
         let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
         let has_lost = attempt.with_status(EventStatus::Lost) > 0;

@@ -13,39 +13,39 @@ use crate::api::{Policy, RequestId};
 pub(crate) struct Jobs<P: Policy> {
     queues: BTreeMap<Bytes, Queue<P>>,
     count: usize,
-    pub(super) yielding: Yielding,
+    pub(crate) yielding: Yielding,
     /// No operation times out and no pause ends before this time.
-    pub(super) due_ms: Option<u64>,
+    pub(crate) due_ms: Option<u64>,
 }
 
 /// The operations of one key, in the order of their arrival.
 #[derive(Debug)]
-pub(super) struct Queue<P: Policy> {
+pub(crate) struct Queue<P: Policy> {
     jobs: VecDeque<Job<P::Write>>,
-    pub(super) round: Option<Round<P::Cell>>,
+    pub(crate) round: Option<Round<P::Cell>>,
     /// No round starts before this time.
-    pub(super) paused_until_ms: u64,
+    pub(crate) paused_until_ms: u64,
     /// How often the first operation's ballot was refused.
-    pub(super) refusals: u32,
-    pub(super) turns: Turns,
+    pub(crate) refusals: u32,
+    pub(crate) turns: Turns,
     /// The highest fence that a replica has reported.
-    pub(super) fence: Timestamp,
+    pub(crate) fence: Timestamp,
 }
 
 /// A query in progress for the first operations of a queue.
 #[derive(Debug)]
-pub(super) struct Round<C> {
+pub(crate) struct Round<C> {
     /// The number of operations that take part.
-    pub(super) size: usize,
+    pub(crate) size: usize,
     /// The ballot, until the round has issued its event.
-    pub(super) ballot: Option<Timestamp>,
+    pub(crate) ballot: Option<Timestamp>,
     /// The result of each operation, once the round has issued its event.
-    pub(super) results: VecDeque<Executed<C>>,
+    pub(crate) results: VecDeque<Executed<C>>,
 }
 
 /// The result of an operation in a round of atomic operations.
 #[derive(Debug)]
-pub(super) enum Executed<C> {
+pub(crate) enum Executed<C> {
     Cell(C),
     Reply { reply: Bytes, took_effect: bool },
 }
@@ -57,28 +57,28 @@ type Removed<P> = (
 );
 
 impl<C> Executed<C> {
-    pub(super) const fn took_effect(&self) -> bool {
+    pub(crate) const fn took_effect(&self) -> bool {
         matches!(self, Self::Reply { took_effect, .. } if *took_effect)
     }
 }
 
 impl<P: Policy> Queue<P> {
-    pub(super) const fn jobs(&self) -> &VecDeque<Job<P::Write>> {
+    pub(crate) const fn jobs(&self) -> &VecDeque<Job<P::Write>> {
         &self.jobs
     }
 
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.jobs.is_empty() && self.round.is_none()
     }
 
     /// Iterates over the operations of the current round.
-    pub(super) fn in_round(&mut self) -> impl Iterator<Item = &mut Job<P::Write>> {
+    pub(crate) fn in_round(&mut self) -> impl Iterator<Item = &mut Job<P::Write>> {
         let size = self.round.as_ref().map_or(0, |round| round.size);
         self.jobs.iter_mut().take(size)
     }
 
     /// Makes the first operation atomic if it matches `predicate`.
-    pub(super) fn escalate_if(&mut self, predicate: impl Fn(&Job<P::Write>) -> bool) {
+    pub(crate) fn escalate_if(&mut self, predicate: impl Fn(&Job<P::Write>) -> bool) {
         if let Some(job) = self.jobs.front_mut().filter(|job| predicate(job)) {
             job.is_atomic = true;
         }
@@ -110,43 +110,43 @@ impl<P: Policy> Default for Jobs<P> {
 }
 
 impl<P: Policy> Jobs<P> {
-    pub(super) const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.count
     }
 
-    pub(super) fn keys(&self) -> Vec<Bytes> {
+    pub(crate) fn keys(&self) -> Vec<Bytes> {
         self.queues.keys().cloned().collect()
     }
 
-    pub(super) fn get(&self, key: &Bytes) -> Option<&Queue<P>> {
+    pub(crate) fn get(&self, key: &Bytes) -> Option<&Queue<P>> {
         self.queues.get(key)
     }
 
-    pub(super) fn round(&self, key: &Bytes) -> Option<&Round<P::Cell>> {
+    pub(crate) fn round(&self, key: &Bytes) -> Option<&Round<P::Cell>> {
         self.get(key)?.round.as_ref()
     }
 
-    pub(super) fn job(&self, key: &Bytes, index: usize) -> Option<&Job<P::Write>> {
+    pub(crate) fn job(&self, key: &Bytes, index: usize) -> Option<&Job<P::Write>> {
         self.get(key)?.jobs.get(index)
     }
 
-    pub(super) fn get_mut(&mut self, key: &Bytes) -> Option<&mut Queue<P>> {
+    pub(crate) fn get_mut(&mut self, key: &Bytes) -> Option<&mut Queue<P>> {
         self.queues.get_mut(key)
     }
 
-    pub(super) fn push_back(&mut self, key: &Bytes, job: Job<P::Write>) {
+    pub(crate) fn push_back(&mut self, key: &Bytes, job: Job<P::Write>) {
         self.queue_for(key, &job).jobs.push_back(job);
     }
 
     /// Puts an operation before all that wait, and behind those of the current round.
-    pub(super) fn push_front(&mut self, key: &Bytes, job: Job<P::Write>) {
+    pub(crate) fn push_front(&mut self, key: &Bytes, job: Job<P::Write>) {
         let queue = self.queue_for(key, &job);
         let position = queue.round.as_ref().map_or(0, |round| round.size);
         queue.jobs.insert(position, job);
     }
 
     /// Removes the operation at `index`, with its result if the current round has one.
-    pub(super) fn remove(&mut self, key: &Bytes, index: usize) -> Option<Removed<P>> {
+    pub(crate) fn remove(&mut self, key: &Bytes, index: usize) -> Option<Removed<P>> {
         let queue = self.queues.get_mut(key)?;
         let job = queue.jobs.remove(index)?;
         self.count -= 1;
@@ -161,7 +161,7 @@ impl<P: Policy> Jobs<P> {
     }
 
     /// Removes the queue of `key` if it is idle and has no place in a cycle of turns.
-    pub(super) fn remove_if_idle(&mut self, key: &Bytes, now_ms: u64) {
+    pub(crate) fn remove_if_idle(&mut self, key: &Bytes, now_ms: u64) {
         let idle = self.get(key).filter(|queue| queue.is_idle());
         match idle.map(|queue| queue.turns.kept_until_ms()) {
             Some(until_ms) if until_ms > now_ms => self.wake_at(until_ms),
@@ -173,12 +173,12 @@ impl<P: Policy> Jobs<P> {
     }
 
     /// Lowers the time at which the queues are next examined to `ms`.
-    pub(super) fn wake_at(&mut self, ms: u64) {
+    pub(crate) fn wake_at(&mut self, ms: u64) {
         self.due_ms = Some(self.due_ms.map_or(ms, |due_ms| due_ms.min(ms)));
     }
 
     /// Removes all operations, and returns their requests.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
         self.count = 0;
         self.due_ms = None;
         let queues = std::mem::take(&mut self.queues).into_values();

@@ -1,23 +1,120 @@
 //! Writes that a replica has not confirmed: reissuing, repeating or failing them.
 //!
+//! A coordinator whose clock is behind can give a new write a timestamp that loses to a completed one:
+//!
+//! 1. B and C complete `x` with timestamp 10, which A misses.
+//! 2. A issues `y` with timestamp 7. B replies `Superseded`, with its own time, 10.
+//! 3. A cannot tell whether `x` was complete before `y` arrived, so that reply does not count. A
+//!    *reissues* `y` as a new event with timestamp 11, and waits for a quorum of that event.
+//!
 //! A write that an atomic operation has seen must not take effect again. The coordinator therefore
 //! repeats a write only once `K - W + 1` replicas rule that out. Every ballot needs the promise of
-//! one of them.
+//! one of them. `docs/internals/design/writes.md` has the reasons for these rules.
 
 use bytes::Bytes;
-use crdt::Timestamp;
 use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
 
-use super::attempt::{Attempt, Objection};
 use super::ballots::PATIENCE_DIVISOR;
-use super::requests::Job;
-use super::responder::{fate, is_live};
-use super::writes::Writes;
-use crate::api::{Policy, Verdict};
+use super::state::{Attempt, Coordinator, EventStatus, Job, Objection, Writes};
+use super::verdicts::{FenceReport, fate, is_live};
+use crate::api::{Policy, RequestError, Verdict};
 use crate::protocol::partition::ballot_log::Fate;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
 use crate::protocol::partition::membership::Role;
+
+impl<P: Policy> Coordinator<P> {
+    /// Handles a replica's report that `dot` has lost to a write with a timestamp up to `time`.
+    ///
+    /// The report counts for the writes that may lose. Of the others, the latest is reissued with a
+    /// timestamp above `time`.
+    pub(crate) fn handle_superseded(
+        &mut self,
+        cx: &mut Context<P>,
+        from: ReplicaId,
+        dot: Dot,
+        time: Timestamp,
+    ) {
+        if let Some((_, attempt)) = self.writes.pending.attempt_mut(dot) {
+            attempt.lost_to = attempt.lost_to.max(Some(time));
+        }
+        self.note_status(cx, from, dot, EventStatus::Lost);
+    }
+
+    /// Handles a replica's report that `dot` may be below its `fence`.
+    pub(crate) fn handle_fenced(
+        &mut self,
+        cx: &mut Context<P>,
+        from: ReplicaId,
+        dot: Dot,
+        (fence, time): (Timestamp, Timestamp),
+    ) {
+        let Some((key, attempt)) = self.writes.pending.attempt_mut(dot) else {
+            return;
+        };
+        let objection = match FenceReport::decode(fence) {
+            FenceReport::Skipped(fence) if attempt.time > fence => {
+                return self.handle_superseded(cx, from, dot, time);
+            }
+            FenceReport::Skipped(_) => Objection::Skipped,
+            FenceReport::Excluded => Objection::Excluded,
+            FenceReport::Unknown => Objection::Doubt,
+        };
+        attempt.lost_to = attempt.lost_to.max(Some(time));
+        attempt.object(from, objection);
+        if let Some(completed) = self.writes.pending.take_completed(key.clone(), dot) {
+            self.reply_completed(cx, completed);
+        }
+        self.review_writes(cx, &key, dot.replica);
+    }
+
+    /// Decides on the writes that wait for the newest event of `writer`, if a replica has not
+    /// confirmed that event.
+    ///
+    /// A write that has to win is reissued, and an operation that has read the key is repeated
+    /// atomically. Any other write fails once too few replicas remain.
+    pub(super) fn review_writes(&mut self, cx: &mut Context<P>, key: &Bytes, writer: ReplicaId) {
+        let newest = self.writes.pending.newest_of(key, writer);
+        let Some((dot, Some(time))) = newest.map(|attempt| (attempt.dot, attempt.lost_to)) else {
+            return;
+        };
+        if P::OFFERS_ATOMIC {
+            // A replica remembers a ballot only for as long as a write can be pending.
+            self.writes.fail_expired(cx, key);
+        }
+        if self.writes.reissue(cx, dot, time) {
+            return self.advance(cx, key);
+        }
+        let may_repeat = |attempt: &_| is_unseen(cx, key, attempt, false);
+        let stopped = self
+            .writes
+            .pending
+            .take_skipped(dot, cx.reachable_replicas(), may_repeat);
+        for request in stopped.into_iter().rev() {
+            match request.fallback {
+                Some(job) => self.jobs.push_front(key, *job),
+                None => cx.reply(request.id, Err(RequestError::Preempted)),
+            }
+        }
+        if self.writes.is_in_doubt(cx, key) {
+            self.look_up_atomically(cx, key);
+        }
+        self.advance(cx, key);
+    }
+
+    /// Replaces the pending writes of `key` with atomic operations that look for their events. A
+    /// write succeeds if its event is still the latest. Otherwise its outcome is unknown.
+    fn look_up_atomically(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        for (request, _) in self.writes.pending.remove(key, |_| true).into_iter().rev() {
+            match request.operation {
+                // A round would not tell the replicas of the idempotency key.
+                Some(_) => cx.reply(request.id, Err(RequestError::Preempted)),
+                None => self.jobs.push_front(key, Job::of_doubted(request)),
+            }
+        }
+    }
+}
 
 impl<P: Policy> Writes<P> {
     /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.
@@ -95,7 +192,7 @@ impl<P: Policy> Writes<P> {
 
 /// Returns whether no atomic operation has seen an event, and none can any more. `replaces` says
 /// whether this node would replace the event before it promises another ballot.
-pub(super) fn is_unseen<P: Policy>(
+fn is_unseen<P: Policy>(
     cx: &Context<P>,
     key: &Bytes,
     attempt: &Attempt<P::Cell>,

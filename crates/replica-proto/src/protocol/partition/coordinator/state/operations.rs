@@ -35,7 +35,7 @@ pub(crate) struct Operations {
 }
 
 impl Operations {
-    pub(super) fn new(limit: usize, is_durable: bool) -> Self {
+    pub(crate) fn new(limit: usize, is_durable: bool) -> Self {
         Self {
             limit,
             by_id: BTreeMap::new(),
@@ -46,15 +46,15 @@ impl Operations {
         }
     }
 
-    pub(super) const fn is_enabled(&self) -> bool {
+    pub(crate) const fn is_enabled(&self) -> bool {
         self.limit > 0
     }
 
-    pub(super) fn get(&self, id: OperationId) -> Option<Record> {
+    pub(crate) fn get(&self, id: OperationId) -> Option<Record> {
         self.stored(id).map(|(_, record)| record)
     }
 
-    pub(super) fn event_of(&self, id: OperationId) -> Option<Dot> {
+    pub(crate) fn event_of(&self, id: OperationId) -> Option<Dot> {
         match self.get(id) {
             Some(Record::Done(dot)) => Some(dot),
             _ => None,
@@ -65,7 +65,7 @@ impl Operations {
     ///
     /// After a loss of data, that holds again once `limit` operations have arrived, because any
     /// older one would be forgotten anyway.
-    pub(super) fn is_authoritative(&self) -> bool {
+    pub(crate) fn is_authoritative(&self) -> bool {
         self.since
             .is_none_or(|since| self.next - since >= self.limit as u64)
     }
@@ -111,7 +111,7 @@ impl Operations {
     }
 
     /// Records an operation that has arrived at this node.
-    pub(super) fn record(&mut self, id: OperationId, record: Record) {
+    pub(crate) fn record(&mut self, id: OperationId, record: Record) {
         self.put(self.next, id, record);
     }
 
@@ -119,12 +119,12 @@ impl Operations {
     ///
     /// This never evicts an operation that arrived here, because no other replica may know that
     /// one.
-    pub(super) fn import(&mut self, id: OperationId, record: Record, later: usize) {
+    pub(crate) fn import(&mut self, id: OperationId, record: Record, later: usize) {
         self.put((self.next - 1).saturating_sub(later as u64), id, record);
     }
 
     /// Marks an operation as not executed, because its event is permanently lost.
-    pub(super) fn forget_event(&mut self, id: OperationId) {
+    pub(crate) fn forget_event(&mut self, id: OperationId) {
         if let Some((_, record)) = self.by_id.get_mut(&id) {
             *record = Record::NotExecuted;
             self.note_unsaved(id);

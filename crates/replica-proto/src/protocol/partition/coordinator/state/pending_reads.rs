@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::hedging::{Hedge, Hedging};
 use super::requests::{NewWrite, Reader};
-use super::retries::Retry;
+use super::retry::Retry;
 use super::timer::Timer;
-use super::write_backs::WriteBack;
+use super::write_back::WriteBack;
 use crate::api::{Floor, Level, Met, NodeId, OperationId, Policy, RequestId};
 use crate::protocol::message::Message;
 use crate::protocol::partition::context::Context;
@@ -27,63 +27,63 @@ pub(crate) struct PendingReads<P: Policy> {
     /// Number of reads that are not completed.
     incomplete: usize,
     next: u64,
-    pub(super) hedging: Hedging,
+    pub(crate) hedging: Hedging,
     /// No timer of a read fires before this time. It may be earlier than the first timer.
-    pub(super) due_ms: Option<u64>,
+    pub(crate) due_ms: Option<u64>,
 }
 
 #[derive(Debug)]
-pub(super) struct PendingRead<P: Policy> {
+pub(crate) struct PendingRead<P: Policy> {
     /// `None` once the read is completed.
-    pub(super) purpose: Option<Purpose<P>>,
-    pub(super) key: Bytes,
+    pub(crate) purpose: Option<Purpose<P>>,
+    pub(crate) key: Bytes,
     /// Number of replicas whose state must be merged, including this node.
-    pub(super) needed: usize,
+    pub(crate) needed: usize,
     /// The session's dependencies, which must have arrived before the read completes.
-    pub(super) floor: Floor,
+    pub(crate) floor: Floor,
     /// The guarantees to report to the client.
-    pub(super) met: Met,
+    pub(crate) met: Met,
     /// The digest of the key's live events when the query was sent. A replica with the same digest
     /// replies without its state, and that reply counts as this digest.
-    pub(super) queried_digest: u128,
+    pub(crate) queried_digest: u128,
     /// Whether replicas must send their state and causal context even if their digest is the same.
-    pub(super) with_knowledge: bool,
+    pub(crate) with_knowledge: bool,
     /// For a large value, the key's causal context when the query was sent. Replicas may then reply
     /// with deltas, which do not show whether the replica needs a repair.
-    pub(super) known: Option<Arc<CausalContext>>,
+    pub(crate) known: Option<Arc<CausalContext>>,
     /// The replicas that have refused the ballot or the write-back.
-    pub(super) refusals: BTreeSet<NodeId>,
+    pub(crate) refusals: BTreeSet<NodeId>,
     /// The digest of the live events at each replica that has replied. A reply is merged at once,
     /// so it still counts if its sender loses its data later.
-    pub(super) replies: BTreeMap<NodeId, u128>,
-    pub(super) sloppy: SloppyRead,
+    pub(crate) replies: BTreeMap<NodeId, u128>,
+    pub(crate) sloppy: SloppyRead,
     /// `None` once all replicas have been queried.
-    pub(super) hedge: Option<Hedge>,
-    pub(super) timer: Timer,
+    pub(crate) hedge: Option<Hedge>,
+    pub(crate) timer: Timer,
 }
 
 /// What a sloppy read waits for besides replicas.
 #[derive(Debug, Default)]
-pub(super) struct SloppyRead {
+pub(crate) struct SloppyRead {
     /// The stand-ins that have yet to reply; `None` until they have been asked.
-    pub(super) stand_ins: Option<BTreeSet<NodeId>>,
-    pub(super) resends: u8,
+    pub(crate) stand_ins: Option<BTreeSet<NodeId>>,
+    pub(crate) resends: u8,
 }
 
 impl SloppyRead {
     /// Records a stand-in's reply, and returns whether the read was waiting for it.
-    pub(super) fn note_reply(&mut self, from: NodeId) -> bool {
+    pub(crate) fn note_reply(&mut self, from: NodeId) -> bool {
         self.stand_ins.as_mut().is_some_and(|all| all.remove(&from))
     }
 
-    pub(super) fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.stand_ins.as_ref().is_some_and(|all| !all.is_empty())
     }
 }
 
 /// What happens once enough replicas have replied to a read.
 #[derive(Debug)]
-pub(super) enum Purpose<P: Policy> {
+pub(crate) enum Purpose<P: Policy> {
     /// Reply to the client.
     Reply(Reader<P::Write>),
     /// Write the result back, and then reply to the client.
@@ -102,14 +102,14 @@ pub(super) enum Purpose<P: Policy> {
 
 impl<P: Policy> Purpose<P> {
     /// Returns whether the requests wait in the key's queue, and not in this read.
-    pub(super) fn is_round(&self) -> bool {
+    pub(crate) fn is_round(&self) -> bool {
         match self {
             Self::WriteBack(back) => back.read.is_none(),
             _ => matches!(self, Self::Round(_) | Self::Ballot(..)),
         }
     }
 
-    pub(super) fn request(&self) -> RequestId {
+    pub(crate) fn request(&self) -> RequestId {
         match self {
             Self::Reply(reader) | Self::Linearize(reader) => reader.request,
             Self::Round(first) | Self::Ballot(first, _) => *first,
@@ -123,7 +123,7 @@ impl<P: Policy> Purpose<P> {
 impl<P: Policy> PendingReads<P> {
     /// Creates an empty table whose numbers start at `random`, so that a reply to a read from
     /// before a restart matches no new read.
-    pub(super) fn new(random: u64) -> Self {
+    pub(crate) fn new(random: u64) -> Self {
         Self {
             reads: BTreeMap::new(),
             incomplete: 0,
@@ -134,44 +134,44 @@ impl<P: Policy> PendingReads<P> {
     }
 
     /// Returns the number of reads that are not completed.
-    pub(super) const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.incomplete
     }
 
     /// Returns the number of completed reads that are kept for read repair.
-    pub(super) fn completed(&self) -> usize {
+    pub(crate) fn completed(&self) -> usize {
         self.reads.len() - self.incomplete
     }
 
-    pub(super) fn get(&self, read: u64) -> Option<&PendingRead<P>> {
+    pub(crate) fn get(&self, read: u64) -> Option<&PendingRead<P>> {
         self.reads.get(&read)
     }
 
-    pub(super) fn purpose(&self, read: u64) -> Option<&Purpose<P>> {
+    pub(crate) fn purpose(&self, read: u64) -> Option<&Purpose<P>> {
         self.get(read)?.purpose.as_ref()
     }
 
     /// Returns the request that a read belongs to, unless the read is completed.
-    pub(super) fn request_of(&self, read: u64) -> Option<RequestId> {
+    pub(crate) fn request_of(&self, read: u64) -> Option<RequestId> {
         self.purpose(read).map(Purpose::request)
     }
 
     /// Returns the numbers of the reads that match `predicate`.
-    pub(super) fn select(&self, predicate: impl Fn(&PendingRead<P>) -> bool) -> Vec<u64> {
+    pub(crate) fn select(&self, predicate: impl Fn(&PendingRead<P>) -> bool) -> Vec<u64> {
         let selected = self.reads.iter().filter(|(_, read)| predicate(read));
         selected.map(|(number, _)| *number).collect()
     }
 
-    pub(super) fn get_mut(&mut self, read: u64) -> Option<&mut PendingRead<P>> {
+    pub(crate) fn get_mut(&mut self, read: u64) -> Option<&mut PendingRead<P>> {
         self.reads.get_mut(&read)
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut PendingRead<P>)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut PendingRead<P>)> {
         self.reads.iter_mut().map(|(number, read)| (*number, read))
     }
 
     /// Adds a read, and returns its number and the query to send.
-    pub(super) fn insert(&mut self, pending: PendingRead<P>) -> (u64, Message<P::Cell>) {
+    pub(crate) fn insert(&mut self, pending: PendingRead<P>) -> (u64, Message<P::Cell>) {
         let read = self.next;
         self.next = read.wrapping_add(1);
         self.incomplete += 1;
@@ -184,7 +184,7 @@ impl<P: Policy> PendingReads<P> {
     /// Marks a read as completed, and returns its purpose unless it was completed before.
     ///
     /// The read stays if `awaits_replies` and fewer than `limit` other completed reads are kept.
-    pub(super) fn complete(
+    pub(crate) fn complete(
         &mut self,
         read: u64,
         awaits_replies: bool,
@@ -198,14 +198,14 @@ impl<P: Policy> PendingReads<P> {
         Some(purpose)
     }
 
-    pub(super) fn remove(&mut self, read: u64) -> Option<PendingRead<P>> {
+    pub(crate) fn remove(&mut self, read: u64) -> Option<PendingRead<P>> {
         let pending = self.reads.remove(&read)?;
         self.incomplete -= usize::from(pending.purpose.is_some());
         Some(pending)
     }
 
     /// Removes all reads, and returns the requests that wait in them.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
         self.incomplete = 0;
         let all = std::mem::take(&mut self.reads).into_values();
         let own = all.filter_map(|read| read.purpose.filter(|purpose| !purpose.is_round()));
@@ -215,7 +215,7 @@ impl<P: Policy> PendingReads<P> {
     /// Discards the write-back confirmations of fenced incarnations, and returns their number.
     ///
     /// Retries start collecting reports again, and ballots collect promises again.
-    pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
+    pub(crate) fn forget_fenced(&mut self, members: &Membership) -> u64 {
         let mut dropped = 0;
         for read in self.reads.values_mut() {
             match &mut read.purpose {
@@ -231,7 +231,7 @@ impl<P: Policy> PendingReads<P> {
 
 impl<P: Policy> PendingRead<P> {
     /// Creates a read without replies that needs no session dependencies.
-    pub(super) fn new(purpose: Purpose<P>, key: Bytes, needed: usize, timer: Timer) -> Self {
+    pub(crate) fn new(purpose: Purpose<P>, key: Bytes, needed: usize, timer: Timer) -> Self {
         Self {
             purpose: Some(purpose),
             key,
@@ -250,18 +250,23 @@ impl<P: Policy> PendingRead<P> {
     }
 
     /// Returns how many replicas have the local state with the digest `live`, including this node.
-    pub(super) fn holders_of(&self, live: u128) -> usize {
+    pub(crate) fn holders_of(&self, live: u128) -> usize {
         self.replies.values().filter(|it| **it == live).count() + 1
     }
 
+    /// Returns the number of replicas whose states have been merged, including this node.
+    pub(crate) fn merged(&self) -> usize {
+        self.replies.len() + 1
+    }
+
     /// Returns whether the read has queried `peer`.
-    pub(super) fn has_queried(&self, peer: NodeId) -> bool {
+    pub(crate) fn has_queried(&self, peer: NodeId) -> bool {
         let hedge = self.hedge.as_ref();
         hedge.is_none_or(|hedge| hedge.queried.contains(&peer))
     }
 
     /// Lowers `due_ms` to the next time at which a timer of this read fires.
-    pub(super) fn schedule(&self, due_ms: &mut Option<u64>) {
+    pub(crate) fn schedule(&self, due_ms: &mut Option<u64>) {
         self.timer.schedule(due_ms);
         if let Some(hedge) = self.hedge.as_ref().filter(|_| self.purpose.is_some()) {
             *due_ms = due_ms.map(|due_ms| due_ms.min(hedge.due_ms));
@@ -269,7 +274,7 @@ impl<P: Policy> PendingRead<P> {
     }
 
     /// Returns the operation that a retry asks about.
-    pub(super) fn operation(&self) -> Option<OperationId> {
+    pub(crate) fn operation(&self) -> Option<OperationId> {
         match &self.purpose {
             Some(Purpose::Retry(retry)) => retry.write.operation_id(),
             _ => None,
@@ -277,14 +282,14 @@ impl<P: Policy> PendingRead<P> {
     }
 
     /// Returns how many replicas have replied in the current phase, including this node.
-    pub(super) fn answered(&self) -> usize {
+    pub(crate) fn answered(&self) -> usize {
         match &self.purpose {
             Some(Purpose::WriteBack(back)) => back.holders(),
-            _ => self.replies.len() + 1,
+            _ => self.merged(),
         }
     }
 
-    pub(super) fn query(&self, read: u64) -> Message<P::Cell> {
+    pub(crate) fn query(&self, read: u64) -> Message<P::Cell> {
         let key = self.key.clone();
         let held = self.queried_digest;
         let with_knowledge = self.with_knowledge;
@@ -316,7 +321,7 @@ impl<P: Policy> PendingRead<P> {
 
     /// Returns whether any quorum of replies completes the read. A session may need events that
     /// only one replica has, and the other purposes involve all replicas anyway.
-    pub(super) fn may_hedge(&self, cx: &Context<P>) -> bool {
+    pub(crate) fn may_hedge(&self, cx: &Context<P>) -> bool {
         matches!(self.purpose, Some(Purpose::Reply(_) | Purpose::Write(_)))
             && (2..=cx.peers().ids().len()).contains(&self.needed)
             && self.met.level != Level::Sloppy
@@ -324,7 +329,7 @@ impl<P: Policy> PendingRead<P> {
     }
 
     /// Returns whether this is a sloppy read that is not completed.
-    pub(super) fn is_sloppy(&self) -> bool {
+    pub(crate) fn is_sloppy(&self) -> bool {
         self.met.level == Level::Sloppy && self.purpose.is_some()
     }
 }

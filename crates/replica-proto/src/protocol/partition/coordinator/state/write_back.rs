@@ -8,7 +8,6 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 use super::requests::Reader;
-use super::responder::confirms;
 use crate::api::{Outcome, Policy, RequestError, RequestId, node_of};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::context::Context;
@@ -21,10 +20,10 @@ type ReadResult<P> = (
 
 /// A result, and the replicas that hold it.
 #[derive(Debug)]
-pub(super) struct WriteBack<P: Policy> {
-    pub(super) request: RequestId,
+pub(crate) struct WriteBack<P: Policy> {
+    pub(crate) request: RequestId,
     /// The linearizable read and its result, or `None` for a round of atomic operations.
-    pub(super) read: Option<ReadResult<P>>,
+    pub(crate) read: Option<ReadResult<P>>,
     /// The key's state when the write-back started. Anything that this node has learnt since may be
     /// at no other replica, so a later read could miss it.
     listing: Arc<StoreListing<P::Cell>>,
@@ -33,7 +32,7 @@ pub(super) struct WriteBack<P: Policy> {
 }
 
 impl<P: Policy> WriteBack<P> {
-    pub(super) fn new(request: RequestId, listing: Arc<StoreListing<P::Cell>>) -> Self {
+    pub(crate) fn new(request: RequestId, listing: Arc<StoreListing<P::Cell>>) -> Self {
         Self {
             request,
             read: None,
@@ -43,12 +42,12 @@ impl<P: Policy> WriteBack<P> {
     }
 
     /// Returns the number of replicas that hold the result, including this node.
-    pub(super) fn holders(&self) -> usize {
+    pub(crate) fn holders(&self) -> usize {
         self.confirmed.len() + 1
     }
 
     /// Sends the result to the replicas that have not confirmed.
-    pub(super) fn send(&self, cx: &mut Context<P>, read: u64, key: &Bytes) {
+    pub(crate) fn send(&self, cx: &mut Context<P>, read: u64, key: &Bytes) {
         // A fence must judge the result itself. Without fences, any later state confirms it too.
         let listing = if P::OFFERS_ATOMIC {
             Arc::clone(&self.listing)
@@ -63,20 +62,20 @@ impl<P: Policy> WriteBack<P> {
         }
     }
 
-    pub(super) fn confirm(&mut self, from: ReplicaId) {
+    pub(crate) fn confirm(&mut self, from: ReplicaId) {
         if !self.confirmed.contains(&from) {
             self.confirmed.push(from);
         }
     }
 
-    /// Discards all confirmations, and returns whether this node still confirms the result.
-    pub(super) fn start_again(&mut self, cx: &Context<P>) -> bool {
+    /// Discards all confirmations, and returns the result that the replicas must confirm again.
+    pub(crate) fn start_again(&mut self) -> &StoreListing<P::Cell> {
         self.confirmed.clear();
-        confirms(cx, &self.listing)
+        &self.listing
     }
 
     /// Discards the confirmations of fenced incarnations, and returns their number.
-    pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
+    pub(crate) fn forget_fenced(&mut self, members: &Membership) -> u64 {
         let before = self.confirmed.len();
         self.confirmed.retain(|id| !members.is_fenced(*id));
         (before - self.confirmed.len()) as u64

@@ -1,0 +1,73 @@
+//! Applying a write to the local map, which gives the write its event.
+
+use crdt::causal::DotStore as _;
+use std::sync::Arc;
+
+use super::state::{Attempt, EventStatus, Issued, NewWrite, Writes};
+use crate::api::{Policy, RequestError};
+use crate::protocol::partition::clock_skew;
+use crate::protocol::partition::context::Context;
+use crate::protocol::partition::local_state::LocalWrite;
+
+impl<P: Policy> Writes<P> {
+    /// Applies a write to the local map, and returns the event that represents it.
+    ///
+    /// If the write changes nothing or loses, a live event of the key represents it, if any exists.
+    pub(super) fn issue(
+        &mut self,
+        cx: &mut Context<P>,
+        write: &NewWrite<P::Write>,
+        needed: usize,
+    ) -> Result<Issued<P::Cell>, RequestError> {
+        let key = &write.key;
+        if P::EXPIRES && !P::BY_TIME {
+            clock_skew::check_deadline(cx, key)?;
+        }
+        let local = LocalWrite {
+            key,
+            write: &write.write,
+            context: write.context.clone(),
+            // This node confirms its own event, so the event must be above its own fence.
+            above: write.above.max(cx.fences.bound(key)),
+            needs_event: write.operation.is_some() || (needed > 1 && !write.is_stored),
+        };
+        let applied = cx.local.write(local, &cx.config, cx.now)?;
+        let own = (cx.local.id(), EventStatus::Held);
+        let Some((dot, update)) = applied.written else {
+            let live = cx.local.cell(key).and_then(|cell| cell.dots().next());
+            if let (Some(id), Some(live)) = (write.operation_id(), live) {
+                self.operations.record_event(cx, id, live);
+            }
+            let timestamp = applied.held.unwrap_or(applied.timestamp);
+            return Ok(Issued {
+                attempt: match live {
+                    Some(live) => Attempt::new(live, own, None),
+                    None => Attempt::without_event(cx.local.id()),
+                },
+                timestamp,
+                update: None,
+                held: timestamp,
+                took_effect: false,
+                reply: applied.reply,
+            });
+        };
+        let is_ordered = Self::is_ordered(&cx.config, write);
+        let ordered_after = write.queried_after.filter(|_| is_ordered);
+        let mut attempt = Attempt::new(dot, own, ordered_after);
+        attempt.time = applied.held.unwrap_or_default();
+        attempt.original = P::OFFERS_ATOMIC.then(|| Arc::clone(&update.listing));
+        // No request waits for a write at level `One`, but its event may complete an earlier write.
+        self.pending.note_attempt(key, &attempt);
+        if let Some(id) = write.operation_id() {
+            self.operations.record_event(cx, id, dot);
+        }
+        Ok(Issued {
+            attempt,
+            timestamp: applied.timestamp,
+            update: Some(update),
+            held: applied.held.unwrap_or_default().max(applied.timestamp),
+            took_effect: applied.took_effect,
+            reply: applied.reply,
+        })
+    }
+}
