@@ -11,7 +11,7 @@
 //! | 0 | `NO_REPLICA` in `replicad` | the marker that tells the two encodings of a record apart |
 //! | 0 | `Anchor::ROOT` in `crdt` | the root of a sequence |
 //! | 0 | `syncable::NODE` in `crdt` | a delta in a document's log came from a node |
-//! | 1 | `sessions::EPOCHS` | the epochs that a session depends on |
+//! | 1 | `epochs::WRITER` | the epochs that a session depends on |
 //! | 2 | `contexts::MARKS` | the events that an abbreviated causal context omits |
 //! | 3 | `forwarded::DIGESTS` | the digest of the events that a forwarded request may omit |
 //! | 4 | `forwarded::NUMBERS` | the number of the mark that replaces those events |

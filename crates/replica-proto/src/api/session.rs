@@ -1,19 +1,14 @@
 //! Session guarantees, and the token that records what a session has observed.
 
+pub(crate) mod epochs;
 mod keys;
 
 use crdt::causal::CausalContext;
-use crdt::{Lattice as _, ReplicaId, Timestamp};
+use crdt::{Lattice as _, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use crate::api::{Command, Floor, Level, Outcome, PartitionId, Placement, Request};
-
-/// The writer whose events in a session's dependencies stand for epochs. No node has this ID.
-///
-/// A token drops the writes that every replica has. A replica that was declared dead may lack
-/// those writes and still serve its old epoch, so the token names the epoch that began without it.
-pub(crate) const EPOCHS: ReplicaId = ReplicaId(1);
 
 /// The session guarantees that a [`Session`] enforces. All four are enabled by default.
 ///
@@ -161,7 +156,7 @@ impl Token {
         self.read = self.read.max(other.read);
         self.written = self.written.max(other.written);
         for (partition, theirs) in &other.partitions {
-            if *partition >= keys::FIRST && !self.has_room_for_keys() {
+            if keys::OF_KEYS.contains(partition) && !self.has_room_for_keys() {
                 break;
             }
             let mine = self.partitions.entry(*partition).or_default();
@@ -208,13 +203,15 @@ impl Token {
 
     /// Returns the partitions in which this token depends on writes, in ascending order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
-        self.partitions.range(..keys::FIRST).map(|(id, _)| *id)
+        self.partitions
+            .range(keys::OF_PARTITIONS)
+            .map(|(id, _)| *id)
     }
 
     /// Returns the size of this token, as the number of ranges of consecutive dots (write IDs) that
     /// it holds. [`Session::with_max_ranges`] sets the limit for this number.
     pub fn range_count(&self) -> usize {
-        let positions = self.partitions.range(..keys::FIRST);
+        let positions = self.partitions.range(keys::OF_PARTITIONS);
         positions.map(|(_, position)| position.range_count()).sum()
     }
 }

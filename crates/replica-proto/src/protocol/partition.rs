@@ -4,6 +4,22 @@
 //! with the current time, then takes what is [`Ready`]: first the changes to make durable, then the
 //! outputs to send.
 //!
+//! Three files each follow one path from start to end: a quorum write in `coordinator/write.rs`, a
+//! quorum read in `coordinator/read.rs`, and catching up in `catch_up.rs`. They use these names,
+//! which messages and the public API have fixed:
+//!
+//! | Name | Meaning |
+//! |---|---|
+//! | event, dot | one write, and its name: a replica ID and a counter |
+//! | cell | the state of one key |
+//! | listing | a delta of one key or key range, which any replica can join |
+//! | knowledge | a replica's causal context: the events that it has seen |
+//! | base, exception | the knowledge that holds for all keys, and further knowledge of some keys |
+//! | floor | the events that a client's session has seen |
+//! | life | a random number that identifies one start of a node |
+//! | owner, learner, leaver | a replica, a node that copies to become one, and a former one |
+//! | epoch | the period in which one replica set serves a partition |
+//!
 //! The state is split into parts, which expose methods and smaller parts.
 //!
 //! | Part | Owns |
@@ -24,6 +40,7 @@
 mod anti_entropy;
 mod backoff;
 mod ballot_log;
+mod catch_up;
 mod clock_skew;
 mod context;
 mod coordinator;

@@ -7,14 +7,18 @@
 use crdt::Lattice as _;
 use crdt::causal::{CausalContext, Cell};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::ops::RangeInclusive;
+use std::ops::{RangeFrom, RangeInclusive, RangeTo};
 use twox_hash::XxHash3_64;
 
-use super::{EPOCHS, Session, Token, TokenTooLarge};
+use super::{Session, Token, TokenTooLarge, epochs};
 use crate::api::{MAX_PARTITIONS, Outcome, PartitionId};
 
 /// The lowest ID of a key's entry. The partition and a hash of the key make up the other bits.
-pub(super) const FIRST: PartitionId = PartitionId(1 << 31);
+const FIRST: PartitionId = PartitionId(1 << 31);
+
+/// The IDs of a token's entries for whole partitions, and of those for keys.
+pub(super) const OF_PARTITIONS: RangeTo<PartitionId> = ..FIRST;
+pub(super) const OF_KEYS: RangeFrom<PartitionId> = FIRST..;
 
 /// Keys with equal hashes share an entry, and so depend on each other's writes.
 const HASHES: u32 = FIRST.0 / MAX_PARTITIONS;
@@ -38,7 +42,7 @@ fn of_key(partition: PartitionId, key: &[u8]) -> PartitionId {
 
 impl Token {
     pub(super) fn has_room_for_keys(&self) -> bool {
-        let entries = self.partitions.range(FIRST..);
+        let entries = self.partitions.range(OF_KEYS);
         entries.map(|(_, it)| it.range_count()).sum::<usize>() < MAX_RANGES
     }
 
@@ -50,7 +54,7 @@ impl Token {
         let last = *of_partition(partition).end();
         while !self.has_room_for_keys() {
             let later = self.partitions.range((Excluded(last), Unbounded));
-            let Some((&entry, _)) = later.chain(self.partitions.range(FIRST..)).next() else {
+            let Some((&entry, _)) = later.chain(self.partitions.range(OF_KEYS)).next() else {
                 return;
             };
             self.partitions.remove(&entry);
@@ -111,8 +115,7 @@ impl Session {
         };
         let mut seen = outcome.seen().clone();
         if has_won {
-            let epochs = seen.context.ranges().filter(|it| it.replica == EPOCHS);
-            seen.context = epochs.collect::<CausalContext>().joined(&dots);
+            seen.context = epochs::only(&seen.context).joined(&dots);
         }
         if !outcome.stable().includes(&dots) {
             let partition = self.placement.partition_of(key);

@@ -36,6 +36,7 @@ mod write;
 
 use super::clock_skew;
 use super::context::Context;
+use crate::api::session::epochs;
 use crate::api::{
     Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId,
 };
@@ -152,7 +153,7 @@ impl<P: Policy> Coordinator<P> {
             timeout_ms,
             operation,
         } = request;
-        if let Some(events) = sessions::without_epochs(&floor.context, cx.members.epoch()) {
+        if let Some(events) = epochs::without(&floor.context, cx.members.epoch()) {
             floor.context = events;
         }
         let mut timer = Timer::new(cx, timeout_ms);
@@ -188,7 +189,7 @@ impl<P: Policy> Coordinator<P> {
                     id: operation.id.of_key(&key),
                     ..operation
                 });
-                let events = |read| sessions::without_epochs(&read, u32::MAX).unwrap_or(read);
+                let events = |read| epochs::without(&read, u32::MAX).unwrap_or(read);
                 let write = NewWrite {
                     request: id,
                     operation,

@@ -1,6 +1,5 @@
 //! Routing messages and timer ticks to the parts of a partition, and their results to other parts.
 
-mod sync;
 mod upgraded;
 
 use crdt::store::{Listing, OwnerView};
@@ -15,15 +14,17 @@ use crate::api::identity::position_of;
 use crate::api::{MAX_NODES, NodeId, Policy};
 use crate::protocol::message::{Envelope, Message, StoreListing};
 
-/// What a message says about the sender of an anti-entropy reply.
-struct Origin<'m> {
-    from: NodeId,
-    sender: ReplicaId,
-    clock: Timestamp,
-    view: &'m Arc<OwnerView>,
+/// What a message says about its sender.
+pub(super) struct Origin<'m> {
+    pub(super) from: NodeId,
+    /// The sender's replica ID.
+    pub(super) sender: ReplicaId,
+    pub(super) clock: Timestamp,
+    pub(super) view: &'m Arc<OwnerView>,
     /// The sender's wall-clock time, or zero if it is unknown.
-    unix_ms: u64,
-    is_sealed: bool,
+    pub(super) unix_ms: u64,
+    /// Whether the sender has stopped serving the previous epoch.
+    pub(super) is_sealed: bool,
 }
 
 impl<P: Policy> Partition<P> {
@@ -216,7 +217,7 @@ impl<P: Policy> Partition<P> {
             Message::TransferRequest { from: cut }
                 if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) =>
             {
-                anti_entropy::send_chunk(cx, from, cut);
+                self.send_chunk(from, cut);
             }
             Message::TransferAnswer {
                 from: cut,

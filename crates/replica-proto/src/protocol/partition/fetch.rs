@@ -5,10 +5,12 @@
 //! request from what it has by then. No two sources therefore send it the same entry, unless a
 //! request times out or a gossip node lacks only a few bytes.
 //!
-//! This module never decides whether a reply is joined, or what it proves.
+//! This is step 1 of [`catch_up`](super::catch_up). It never decides whether a reply is joined, or
+//! what it proves.
 
 mod in_flight;
 mod timeout;
+mod transfer;
 
 use bytes::Bytes;
 use crdt::store::{Cut, Knowledge};
@@ -21,6 +23,7 @@ use crate::protocol::message::{Extent, Message};
 pub(crate) use in_flight::Progress;
 use in_flight::{Ask, InFlight};
 pub(crate) use timeout::{Ending, LARGE_BYTES, Timeout};
+use transfer::Transfer;
 
 /// The partial replies in a row after which a source lets the waiting sources go first. Under
 /// constant writes, it might never send a complete one.
@@ -64,10 +67,7 @@ impl Received {
 #[derive(Debug, Default)]
 pub(crate) struct Fetcher {
     in_flight: InFlight,
-    /// Where the next chunk of an unfinished full state transfer starts.
-    transfer: Option<Cut<Bytes>>,
-    /// The source of that chunk. Without one, the transfer pauses and other requests go ahead.
-    transfer_source: Option<NodeId>,
+    transfer: Transfer,
     /// The source that has sent a partial reply, or that this node has been away from.
     unfinished: Option<NodeId>,
     parts: u32,
@@ -109,11 +109,11 @@ impl Fetcher {
 
     /// Returns whether a full state transfer is unfinished, even if it pauses.
     pub(super) const fn has_transfer(&self) -> bool {
-        self.transfer.is_some()
+        self.transfer.next().is_some()
     }
 
     pub(super) const fn is_transferring(&self) -> bool {
-        self.transfer_source.is_some()
+        self.transfer.source().is_some()
     }
 
     /// Returns whether large messages are arriving at this node.
@@ -169,16 +169,17 @@ impl Fetcher {
 
     /// Starts a full state transfer that has no source yet, unless one is unfinished.
     pub(super) fn start_transfer(&mut self) {
-        self.transfer.get_or_insert(Cut::BelowAll);
+        if !self.has_transfer() {
+            self.transfer.continue_with(None);
+        }
     }
 
-    pub(super) const fn pause_transfer(&mut self) {
-        self.transfer_source = None;
+    pub(super) fn pause_transfer(&mut self) {
+        self.transfer.pause();
     }
 
     pub(super) fn end_transfer(&mut self) {
-        self.transfer = None;
-        self.transfer_source = None;
+        self.transfer = Transfer::None;
     }
 
     /// Stops waiting for any reply, because the messages in flight no longer count.
@@ -232,7 +233,9 @@ impl Fetcher {
     }
 
     fn leave(&mut self, node: NodeId) {
-        self.transfer_source.take_if(|source| *source == node);
+        if self.transfer.source() == Some(node) {
+            self.transfer.pause();
+        }
         if self.unfinished == Some(node) {
             // The next source may have as much to send.
             self.waiting.retain(|source| *source != node);
@@ -242,7 +245,7 @@ impl Fetcher {
 
     /// Returns the source of the next request, if its reply may fill a whole message.
     fn bulk_source(&self) -> Option<NodeId> {
-        self.transfer_source.or(self.unfinished)
+        self.transfer.source().or(self.unfinished)
     }
 
     fn enqueue(&mut self, node: NodeId) {
@@ -331,7 +334,6 @@ impl<P: Policy> Context<P> {
     /// The transfer stays with the first responsive source, because the chunks of one source leave
     /// the fewest gaps in the causal context.
     pub(super) fn transfer_from(&mut self, sources: &[NodeId]) {
-        self.fetcher.start_transfer();
         if self.fetcher.is_transferring() {
             return;
         }
@@ -339,7 +341,8 @@ impl<P: Policy> Context<P> {
             let asked = self.fetcher.asked.get(node);
             asked.map_or(0, Backoff::unanswered) + u32::from(self.peers().is_unreachable(*node))
         };
-        self.fetcher.transfer_source = sources.iter().copied().min_by_key(doubts);
+        let source = sources.iter().copied().min_by_key(doubts);
+        self.fetcher.transfer.continue_with(source);
         self.fetcher.unfinished = None;
         self.send_next_request();
     }
@@ -398,10 +401,12 @@ impl<P: Policy> Context<P> {
         self.note_reply(&ask, received, false);
 
         let fetcher = &mut self.fetcher;
-        let is_next = fetcher.transfer == ask.chunk;
+        let is_next = fetcher.transfer.next() == ask.chunk.as_ref();
         if is_next {
-            fetcher.transfer_source = next.is_some().then_some(source);
-            fetcher.transfer = next;
+            fetcher.transfer = match next {
+                Some(next) => Transfer::Running { next, source },
+                None => Transfer::None,
+            };
         }
         is_next
     }
@@ -437,8 +442,9 @@ impl<P: Policy> Context<P> {
         {
             let chunk = fetcher
                 .transfer
-                .clone()
-                .filter(|_| fetcher.is_transferring());
+                .next()
+                .filter(|_| fetcher.is_transferring())
+                .cloned();
             fetcher.unfinished = None;
             self.send_request(Ask { source, chunk }, Some(of_node));
         }

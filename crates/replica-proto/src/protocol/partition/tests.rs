@@ -1,6 +1,6 @@
 //! Tests of behaviour that no single message reveals.
 
-use super::anti_entropy::weight;
+use super::catch_up::missing::weight;
 use super::*;
 use crate::api::{Command, Config, Gossip, Level, PartitionId};
 use crdt::ReplicaId;

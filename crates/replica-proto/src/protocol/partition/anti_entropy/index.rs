@@ -10,12 +10,12 @@ const KEPT_TIMEOUTS: u64 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Index {
-    pub(super) keys: KeyIndex,
+    pub(crate) keys: KeyIndex,
     kept_until_ms: u64,
 }
 
 impl Index {
-    pub(super) fn keep<P: Policy>(&mut self, cx: &Context<P>) {
+    pub(crate) fn keep<P: Policy>(&mut self, cx: &Context<P>) {
         self.kept_until_ms = cx.now.elapsed_ms + KEPT_TIMEOUTS * cx.config.request_timeout_ms;
     }
 

@@ -2,28 +2,11 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use crdt::causal::{CausalContext, DotRange};
 use std::sync::Arc;
 
-use crate::api::session::EPOCHS;
+use crate::api::session::epochs;
 use crate::api::{Floor, Met, Mode, Outcome, Policy, RequestError};
 use crate::protocol::partition::context::Context;
-
-/// Returns the events that stand for the epochs up to `last`.
-fn epochs(last: u64) -> CausalContext {
-    let range = (last > 0).then_some(DotRange {
-        replica: EPOCHS,
-        first: 1,
-        last,
-    });
-    range.into_iter().collect()
-}
-
-/// Returns `context` without the epochs up to `epoch`, or `None` if it names no epoch.
-pub(super) fn without_epochs(context: &CausalContext, epoch: u32) -> Option<CausalContext> {
-    let names_epoch = epoch > 0 && context.last_counter(EPOCHS) > 0;
-    names_epoch.then(|| context.difference(&epochs(epoch.into())))
-}
 
 /// Rejects a session that depends on permanently lost events. Waiting cannot bring those back.
 pub(crate) fn check_nothing_lost<P: Policy>(
@@ -50,7 +33,7 @@ pub(crate) fn check_nothing_lost<P: Policy>(
 /// A permanently lost event is in the causal context, but does not satisfy a dependency.
 pub(crate) fn is_satisfied<P: Policy>(cx: &Context<P>, key: &Bytes, floor: &Floor) -> bool {
     let known = cx.local.knowledge().of_key(key);
-    let events = without_epochs(&floor.context, cx.members.epoch());
+    let events = epochs::without(&floor.context, cx.members.epoch());
     known.includes(events.as_ref().unwrap_or(&floor.context))
         && check_nothing_lost(cx, floor).is_ok()
 }
@@ -100,7 +83,7 @@ pub(super) fn visible<P: Policy>(cell: &P::Cell, unix_ms: u64) -> P::Cell {
 pub(super) fn observed<P: Policy>(cx: &Context<P>, key: &Bytes, time: Timestamp) -> Floor {
     let mut context = cx.local.replica().events_of_key(key);
     if let Some(assignment) = cx.members.assignment() {
-        crdt::Lattice::join(&mut context, &epochs(assignment.session_epoch.into()));
+        crdt::Lattice::join(&mut context, &epochs::up_to(assignment.session_epoch));
     }
     Floor { context, time }
 }

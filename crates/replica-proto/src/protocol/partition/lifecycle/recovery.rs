@@ -1,4 +1,4 @@
-//! Catching up: what a node must know before it serves.
+//! Recovery: what a node must know before it serves.
 //!
 //! [`Sources`] fetches the data. [`Returning`] and [`Entering`] have the rules for a node that has
 //! kept its data, and this file has those for a node that has lost it.

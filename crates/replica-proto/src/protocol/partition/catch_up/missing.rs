@@ -1,0 +1,165 @@
+//! Choosing the entries that a peer lacks, as far as they fit into one message.
+
+use bytes::Bytes;
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Dot, DotStore as _};
+use crdt::store::{Budget, Claim, KeyListing, Knowledge, Listing};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use crate::api::{Config, Policy, node_of};
+use crate::protocol::message::{Extent, StoreListing};
+use crate::protocol::partition::Partition;
+use crate::protocol::partition::anti_entropy::{BYTES_OF_RANGE, Index};
+use crate::protocol::partition::context::Context;
+
+/// The size below which a value costs little more than the causal context that could replace it.
+const MIN_LEFT_OUT_BYTES: usize = 128;
+
+impl<P: Policy> Partition<P> {
+    /// Returns the entries of the reply to a peer with the causal context `remote`.
+    pub(super) fn entries_for(
+        &mut self,
+        sender: ReplicaId,
+        remote: &Knowledge<Bytes>,
+        is_learner: bool,
+    ) -> (Vec<StoreListing<P::Cell>>, Extent) {
+        self.add_fenced_events_to_base();
+        let cx = &mut self.cx;
+        let index = &mut self.anti_entropy.index;
+        // A learner is sent no writes, and would fall further behind in another transfer.
+        if is_learner {
+            return missing_entries(cx, index, remote, &CausalContext::default(), false);
+        }
+
+        // A former learner may discard its copy until it has served. Versions up to 0.1.3 still
+        // join the replies to their earlier requests then.
+        let keeps_data =
+            cx.members.epoch() == 0 || cx.peers().has_completed(node_of(sender), sender);
+        let queued = self.anti_entropy.recent.omitted(cx);
+        missing_entries(cx, index, remote, &queued, keeps_data)
+    }
+}
+
+/// Returns the entries that a peer with the causal context `remote` lacks, as far as they fit into
+/// one message. A large value is sent as a delta if its history reaches back far enough.
+///
+/// The `queued` events are on their way to the peer, and are not sent a second time. If the peer
+/// `keeps_data` for as long as it accepts this reply, neither are the values that it has.
+fn missing_entries<P: Policy>(
+    cx: &mut Context<P>,
+    index: &mut Index,
+    remote: &Knowledge<Bytes>,
+    queued: &CausalContext,
+    keeps_data: bool,
+) -> (Vec<StoreListing<P::Cell>>, Extent) {
+    let mut listings = Vec::new();
+    let queued = queued.difference(remote.base());
+    let omits_events = !queued.is_empty();
+    let mut covered = CausalContext::default();
+    let mut budget = budget(&cx.config);
+    for delta in cx.local.missing_deltas(remote) {
+        if budget.bytes == 0 {
+            cx.counters.cut_answers += 1;
+            return (listings, Extent::Part);
+        }
+        let bytes = weight::<P>(delta.key(), delta.cell()) + delta.covered().len() * BYTES_OF_RANGE;
+        budget.bytes = budget.bytes.saturating_sub(bytes);
+        covered.extend(delta.covered().iter().copied());
+        listings.push(Listing::Key(delta));
+    }
+    let assumed = if covered.is_empty() {
+        Cow::Borrowed(remote)
+    } else {
+        Cow::Owned(remote.with_events(&covered))
+    };
+    let nothing = CausalContext::default();
+    let kept = if keeps_data { remote.base() } else { &nothing };
+    let weigh = |key: &Bytes, cell: &P::Cell| {
+        // A key with additional context may be sent in a key range, which leaves no value out.
+        let may_be_in_range = cx.local.knowledge().of_key(key).beyond().is_some();
+        if !may_be_in_range && is_left_out::<P>(cell, kept) {
+            key.len()
+        } else {
+            weight::<P>(key, cell)
+        }
+    };
+    match cx
+        .local
+        .replica()
+        .delta_apart_from(&assumed, &queued, &mut index.keys, budget, weigh)
+    {
+        // A transfer would repeat the parts, so the peer had better start with it.
+        Ok(delta) if delta.complete || log_reaches_back(cx, assumed.base()) => {
+            let whole = delta.listings.into_iter();
+            listings.extend(whole.map(|listing| without_known_value::<P>(listing, kept)));
+            cx.counters.cut_answers += u64::from(!delta.complete);
+            if !delta.complete {
+                index.keep(cx);
+            }
+            if delta.complete && !omits_events {
+                (listings, Extent::Complete)
+            } else {
+                (listings, Extent::Part)
+            }
+        }
+        Ok(_) | Err(crdt::store::Truncated) => {
+            cx.counters.truncated_answers += 1;
+            (Vec::new(), Extent::Truncated)
+        }
+    }
+}
+
+/// Returns whether the event log has the start of each range of events that `remote` lacks.
+fn log_reaches_back<P: Policy>(cx: &Context<P>, remote: &CausalContext) -> bool {
+    let replica = cx.local.replica();
+    let missing = replica.knowledge().base().difference(remote);
+    let existing = missing.difference(&replica.closed().lost_of(&missing));
+    let mut starts = existing
+        .ranges()
+        .map(|range| Dot::new(range.replica, range.first));
+    starts.all(|dot| replica.log().key(dot).is_some())
+}
+
+/// Returns whether a peer with the base context `remote` has `cell`, and the cell is large enough
+/// to be left out of a reply.
+fn is_left_out<P: Policy>(cell: &P::Cell, remote: &CausalContext) -> bool {
+    cell.dot_ranges().all(|range| remote.contains_range(range))
+        && P::weight(cell) >= MIN_LEFT_OUT_BYTES
+        && cell.unknown_to(remote).is_bottom()
+}
+
+/// Reduces the delta of a key whose value the peer has to the events that this value has replaced.
+///
+/// A key's missing events may be spread over many partial replies. Each would repeat the value.
+fn without_known_value<P: Policy>(
+    listing: StoreListing<P::Cell>,
+    remote: &CausalContext,
+) -> StoreListing<P::Cell> {
+    let entry = match &listing {
+        Listing::Key(entry) if is_left_out::<P>(entry.cell(), remote) => entry,
+        _ => return listing,
+    };
+    // The context must omit the live events too, or the peer would take them for removed.
+    let covered = entry.covered().iter().copied();
+    let replaced = match entry.claim() {
+        Claim::Itself => covered.clone().collect(),
+        Claim::Context(known) => known.difference(&entry.cell().dot_ranges().collect()),
+    };
+    let claim = Claim::Context(Arc::new(replaced));
+    let reduced = KeyListing::new(entry.key().clone(), P::Cell::default(), claim, covered);
+    reduced.map_or(listing, Listing::Key)
+}
+
+/// Returns the size of an entry in a message, in bytes.
+pub(crate) fn weight<P: Policy>(key: &Bytes, cell: &P::Cell) -> usize {
+    key.len() + P::weight(cell)
+}
+
+/// Returns the most that one reply or chunk carries.
+pub(super) const fn budget(config: &Config) -> Budget {
+    Budget {
+        events: config.chunk_keys,
+        bytes: config.chunk_bytes,
+    }
+}
