@@ -7,7 +7,6 @@
 
 mod background;
 mod builder;
-mod cell;
 mod engine;
 mod handle;
 mod latency;
@@ -15,6 +14,7 @@ mod layouts;
 mod links;
 mod machine;
 mod requests;
+mod shard;
 mod stand_ins;
 mod subscription;
 mod topology;
@@ -348,8 +348,8 @@ impl<P: Policy> Cluster<P> {
     #[doc(alias = "watermark", alias = "gc")]
     pub fn raise_horizon(&self, horizon: crdt::Timestamp) {
         let engine = &self.inner.engine;
-        for cell in engine.cells() {
-            engine.input(cell, |p, now| p.handle_horizon(horizon, now));
+        for shard in engine.shards() {
+            engine.input(shard, |p, now| p.handle_horizon(horizon, now));
         }
     }
 

@@ -238,7 +238,8 @@ impl CausalSession {
         self.session.token_mut().prune(partition, events);
     }
 
-    /// Whether the token has room is asked before the operation: what has succeeded is not reported as failed.
+    /// Runs a command in this session. The token's size is checked first, so that a command that has
+    /// succeeded is never reported as failed.
     fn execute(&mut self, node: &NodeHandle, command: Command) -> Result<Outcome, SessionError> {
         if self.session.check_size().is_err() {
             node.prune(self.session.token_mut());
@@ -248,7 +249,7 @@ impl CausalSession {
         let mut request = self.session.request(command, self.level);
         request.timeout_ms = self.timeout_ms;
         let outcome = node.execute(request)?;
-        let _said_before_the_next = self.session.note_per_key(&key, &outcome);
+        let _checked_before_the_next_request = self.session.note_per_key(&key, &outcome);
         Ok(outcome)
     }
 }

@@ -1,20 +1,21 @@
-//! The judgement of a key whose values are each written once, but for absence, in nearly linear time.
+//! Checks a key's linearizability in nearly linear time, if no value is written twice.
 //!
-//! Then a write and the reads of its value stand side by side in every order that fits: nothing but another
-//! write could come between them. So they are one *block*, and one block comes before another if an operation
-//! of the one completed before an operation of the other was invoked (Gibbons and Korach, *Testing shared
-//! memories*, 1997). With distinct values alone any order of blocks that keeps to that will do. Absence is
-//! written by every delete, and is there at first: which delete a read of nothing has seen is not said, so each
-//! delete and each such read is a block of its own. What remains is to choose when the key becomes absent:
+//! In any valid order, a write is then directly followed by the reads of its value. They form one
+//! *block*. Block A must precede block B if an operation of A completed before one of B was invoked
+//! (Gibbons and Korach, *Testing shared memories*, 1997). Without deletes, any order of the blocks
+//! that respects this is valid.
 //!
-//! - while it is absent, a read of nothing that can come next does no harm, as it changes nothing;
-//! - while it holds a value, any value that can come next does no harm: no read of nothing fits before the
-//!   next delete, and none after it misses the value;
-//! - of the deletes that can come next the one that completed first is taken: whatever has to wait for the
-//!   other has to wait for this one too, so they can be exchanged. Those of unknown outcome come last, and
-//!   only where the key holds a value;
-//! - an absent key without a read of nothing that fits takes a value, or another delete for which something
-//!   waits. Only here both are tried, and once for each set of blocks that were taken.
+//! Absence is the exception: it is the initial state, and every delete writes it. A read that finds
+//! nothing does not say which delete it saw, so each such read and each delete is a block of its own.
+//! The search builds the order from the blocks that may come next:
+//!
+//! - While the key is absent, take a read of nothing. It changes no state, so it rules out no order.
+//! - While the key has a value, take another value. No read of nothing fits before the next delete
+//!   anyway.
+//! - Among deletes, take the one that completed first, because every block that waits for another
+//!   delete waits for this one too. Take a delete of unknown outcome last, and only from a value.
+//! - If the key is absent and no read of nothing fits, try both a value and a delete that some block
+//!   waits for. Only this case branches, once for each set of taken blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

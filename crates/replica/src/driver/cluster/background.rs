@@ -9,8 +9,8 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use super::builder::ClusterError;
-use super::cell::{Delivery, NodeCell, lock};
 use super::engine::{Engine, Work};
+use super::shard::{Delivery, Shard, lock};
 use crate::driver::threading::{Builder, Condvar, JoinHandle, Moment, Mutex};
 use replica_proto::api::{Config, NodeId, PartitionId, Policy};
 use replica_proto::internal::PartitionInternals as _;
@@ -207,13 +207,13 @@ fn work<P: Policy>(engine: &Engine<P>) {
                 engine.run(&mut work);
             }),
             Next::Alarm(node, partition) => guard(|| {
-                if let Some(cell) = engine.cell(node, partition) {
-                    engine.tick(cell);
+                if let Some(shard) = engine.shard(node, partition) {
+                    engine.tick(shard);
                 }
             }),
             Next::Periodic => {
-                if let Some(cell) = round.pop_front() {
-                    guard(|| engine.tick(cell));
+                if let Some(shard) = round.pop_front() {
+                    guard(|| engine.tick(shard));
                 }
                 if !round.is_empty() {
                     engine.background.push_periodic();
@@ -245,13 +245,13 @@ fn work<P: Policy>(engine: &Engine<P>) {
 }
 
 /// Runs the timers that clients wait for. Returns the other partitions that have a timer due.
-fn run_request_timers<P: Policy>(engine: &Engine<P>) -> VecDeque<&NodeCell<P>> {
+fn run_request_timers<P: Policy>(engine: &Engine<P>) -> VecDeque<&Shard<P>> {
     let now = engine.now();
     let mut periodic = VecDeque::new();
-    for cell in engine.cells() {
+    for shard in engine.shards() {
         // A busy partition waits for the next tick.
         let is_due = |deadline: fn(&Partition<P>) -> Option<u64>| {
-            let due_ms = cell
+            let due_ms = shard
                 .peek()
                 .and_then(|state| deadline(state.partition.as_ref()?));
             due_ms.is_some_and(|due_ms| due_ms <= now.elapsed_ms)
@@ -263,9 +263,9 @@ fn run_request_timers<P: Policy>(engine: &Engine<P>) -> VecDeque<&NodeCell<P>> {
         if is_due(Partition::request_deadline)
             || is_due(|partition| partition.deadline().filter(|_| partition.awaits_entry()))
         {
-            guard(|| engine.tick(cell));
+            guard(|| engine.tick(shard));
         } else {
-            periodic.push_back(cell);
+            periodic.push_back(shard);
         }
     }
     periodic

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::background::{Background, SHORT_TIMER_MS};
 use super::builder::ClusterError;
-use super::cell::{Delivery, Guard, NodeCell};
 use super::latency::Latency;
 use super::links::Links;
 use super::machine::Machine;
+use super::shard::{Delivery, Guard, Shard};
 use super::topology::Topology;
 use super::waiting::Answer;
 use crate::driver::threading::{AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, unix_ms};
@@ -95,13 +95,13 @@ impl<P: Policy> Engine<P> {
         }
         for partition in layout.partitions() {
             for node in layout.owners(partition) {
-                engine.machine(node).ensure_cell(partition);
+                engine.machine(node).ensure_shard(partition);
             }
         }
-        for cell in engine.cells() {
+        for shard in engine.shards() {
             let partition =
-                Partition::bootstrap(cell.config.clone(), engine.random(), engine.now())?;
-            cell.enter().start(partition);
+                Partition::bootstrap(shard.config.clone(), engine.random(), engine.now())?;
+            shard.enter().start(partition);
         }
         Ok(engine)
     }
@@ -135,14 +135,14 @@ impl<P: Policy> Engine<P> {
         })
     }
 
-    /// Iterates over all cells, by node and then by partition.
-    pub(super) fn cells(&self) -> impl Iterator<Item = &NodeCell<P>> {
-        self.machines().flat_map(Machine::cells)
+    /// Iterates over all shards, by node and then by partition.
+    pub(super) fn shards(&self) -> impl Iterator<Item = &Shard<P>> {
+        self.machines().flat_map(Machine::shards)
     }
 
-    /// Returns the cell of a node for a partition, if the node has ever had a seat in it.
-    pub(super) fn cell(&self, node: NodeId, partition: PartitionId) -> Option<&NodeCell<P>> {
-        self.machine(node).cell(partition)
+    /// Returns the shard of a node for a partition, if the node has ever had a seat in it.
+    pub(super) fn shard(&self, node: NodeId, partition: PartitionId) -> Option<&Shard<P>> {
+        self.machine(node).shard(partition)
     }
 
     /// Looks at each partition in which a node counts, in ascending order.
@@ -152,8 +152,8 @@ impl<P: Policy> Engine<P> {
         see: impl Fn(&Partition<P>) -> T,
     ) -> Result<Vec<T>, RequestError> {
         self.check_up(node)?;
-        let cells = self.machine(node).cells().into_iter();
-        let seen = cells.filter_map(|cell| cell.see_owner(&see).transpose());
+        let shards = self.machine(node).shards().into_iter();
+        let seen = shards.filter_map(|shard| shard.see_owner(&see).transpose());
         seen.collect()
     }
 
@@ -197,11 +197,11 @@ impl<P: Policy> Engine<P> {
         if self.links.is_cut(delivery.from, delivery.to) {
             return;
         }
-        let Some(cell) = self.cell(delivery.to, delivery.partition) else {
+        let Some(shard) = self.shard(delivery.to, delivery.partition) else {
             return self.deliver_to_stand_in(delivery, work);
         };
-        let Some(mut state) = cell.try_enter() else {
-            work.queue.extend(cell.leave(delivery));
+        let Some(mut state) = shard.try_enter() else {
+            work.queue.extend(shard.leave(delivery));
             return;
         };
         let now = self.now();
@@ -214,74 +214,74 @@ impl<P: Policy> Engine<P> {
                 }
                 _ => self.deliver_to_stand_in(delivery, work),
             }
-            next = self.next_for(cell, &mut work.queue);
+            next = self.next_for(shard, &mut work.queue);
         }
-        self.release(cell, state, work);
+        self.release(shard, state, work);
     }
 
-    /// Takes the next message if it is for the same cell and can be delivered now.
+    /// Takes the next message if it is for the same shard and can be delivered now.
     fn next_for(
         &self,
-        cell: &NodeCell<P>,
+        shard: &Shard<P>,
         queue: &mut VecDeque<Delivery<P::Cell>>,
     ) -> Option<Delivery<P::Cell>> {
         let next = queue.front()?;
-        let fits = next.to == cell.node
-            && next.partition == cell.config.partition
+        let fits = next.to == shard.node
+            && next.partition == shard.config.partition
             && !is_bulk(&next.envelope.message)
             && (next.has_travelled || self.latency.is_none())
-            && !self.links.is_cut(next.from, cell.node);
+            && !self.links.is_cut(next.from, shard.node);
         if fits { queue.pop_front() } else { None }
     }
 
-    /// Runs a cell's timers. A busy cell runs them at the next tick.
-    pub(super) fn tick(&self, cell: &NodeCell<P>) {
-        let Some(state) = cell.peek() else { return };
+    /// Runs a shard's timers. A busy shard runs them at the next tick.
+    pub(super) fn tick(&self, shard: &Shard<P>) {
+        let Some(state) = shard.peek() else { return };
         let due = state.partition.as_ref().and_then(Partition::deadline);
         drop(state);
         if due.is_none_or(|due| due > self.now().elapsed_ms) {
             return;
         }
-        let Some(mut state) = cell.try_enter() else {
+        let Some(mut state) = shard.try_enter() else {
             return;
         };
         let now = self.now();
         if let Some(partition) = &mut state.partition {
             partition.handle_timeout(now);
         }
-        self.release_and_run(cell, state);
+        self.release_and_run(shard, state);
     }
 
-    /// Releases a cell's lock, and delivers the resulting messages.
-    pub(super) fn release_and_run(&self, cell: &NodeCell<P>, state: Guard<'_, P>) {
+    /// Releases a shard's lock, and delivers the resulting messages.
+    pub(super) fn release_and_run(&self, shard: &Shard<P>, state: Guard<'_, P>) {
         let mut work = Work::default();
-        self.release(cell, state, &mut work);
+        self.release(shard, state, &mut work);
         self.run(&mut work);
     }
 
-    /// Releases a cell's lock, and moves its outputs and its inbox into `work`.
+    /// Releases a shard's lock, and moves its outputs and its inbox into `work`.
     pub(super) fn release(
         &self,
-        cell: &NodeCell<P>,
+        shard: &Shard<P>,
         mut state: Guard<'_, P>,
         work: &mut Work<P::Cell>,
     ) {
         if let Some(partition) = &mut state.partition {
             let ready = partition.take_ready();
             debug_assert!(ready.persist.is_none(), "a cluster without storage");
-            self.queue_outputs(cell, partition.epoch(), ready.outputs, work);
+            self.queue_outputs(shard, partition.epoch(), ready.outputs, work);
             if P::OFFERS_ATOMIC || P::EXPIRES {
-                self.watch_short_timer(cell, partition);
+                self.watch_short_timer(shard, partition);
             }
         }
         state.tell_subscribers();
         drop(state);
-        work.queue.extend(cell.take_left());
+        work.queue.extend(shard.take_left());
         for (request, answer) in work.replies.drain(..) {
-            if work.awaited == Some((cell.node, cell.config.partition, request)) {
+            if work.awaited == Some((shard.node, shard.config.partition, request)) {
                 work.answer = Some(answer);
             } else {
-                cell.waiting.answer(request, answer);
+                shard.waiting.answer(request, answer);
             }
         }
     }
@@ -289,7 +289,7 @@ impl<P: Policy> Engine<P> {
     /// Adds the messages and the replies of a state machine to `work`.
     pub(super) fn queue_outputs(
         &self,
-        cell: &NodeCell<P>,
+        shard: &Shard<P>,
         epoch: u32,
         outputs: Vec<Output<P::Cell>>,
         work: &mut Work<P::Cell>,
@@ -298,9 +298,9 @@ impl<P: Policy> Engine<P> {
             match output {
                 Output::Send { .. } if self.links.draw_loss() => {}
                 Output::Send { to, envelope } => work.queue.push_back(Delivery {
-                    from: cell.node,
+                    from: shard.node,
                     to,
-                    partition: cell.config.partition,
+                    partition: shard.config.partition,
                     epoch,
                     envelope,
                     has_travelled: false,
@@ -313,7 +313,7 @@ impl<P: Policy> Engine<P> {
 
     /// Sets an alarm for a timer that may be due before the next tick. A contended atomic operation
     /// pauses for a few milliseconds between its rounds.
-    fn watch_short_timer(&self, cell: &NodeCell<P>, partition: &Partition<P>) {
+    fn watch_short_timer(&self, shard: &Shard<P>, partition: &Partition<P>) {
         let now_ms = self.now().elapsed_ms;
         let due_ms = partition.deadline();
         if let Some(due_ms) = due_ms.filter(|due_ms| *due_ms < now_ms + SHORT_TIMER_MS) {
@@ -321,7 +321,7 @@ impl<P: Policy> Engine<P> {
             let after = Duration::from_millis(due_ms.max(now_ms + 1));
             let at = self.start.plus(after);
             self.background
-                .set_alarm(at, cell.node, cell.config.partition);
+                .set_alarm(at, shard.node, shard.config.partition);
         }
     }
 

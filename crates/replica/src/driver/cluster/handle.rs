@@ -90,10 +90,10 @@ impl<P: Policy> NodeHandle<P> {
     ) -> Result<Option<T>, RequestError> {
         let engine = &self.inner.engine;
         let partition = engine.placement().partition_of(key);
-        let Some(cell) = engine.cell(self.node, partition) else {
+        let Some(shard) = engine.shard(self.node, partition) else {
             return engine.check_up(self.node).map(|()| None);
         };
-        engine.across_switch(None, |_| cell.see_owner(&see)?.unwrap_or(Ok(None)))
+        engine.across_switch(None, |_| shard.see_owner(&see)?.unwrap_or(Ok(None)))
     }
 
     /// Subscribes to changes on this node to keys that start with `prefix`. An empty prefix matches
@@ -120,8 +120,8 @@ impl<P: Policy> NodeHandle<P> {
     /// Returns `None` if the node has failed or is not a replica of the key.
     pub fn explain(&self, key: &Bytes) -> Option<Explanation<P::Cell>> {
         let engine = &self.inner.engine;
-        let cell = engine.cell(self.node, engine.placement().partition_of(key))?;
-        cell.see_owner(|p| p.explain(key)).ok()?
+        let shard = engine.shard(self.node, engine.placement().partition_of(key))?;
+        shard.see_owner(|p| p.explain(key)).ok()?
     }
 
     /// Shrinks a session token by removing the writes that all replicas already have.
@@ -136,8 +136,8 @@ impl<P: Policy> NodeHandle<P> {
         let named: BTreeSet<PartitionId> = token.partitions().collect();
         for partition in layout.partitions().filter(|p| named.contains(p)) {
             for owner in layout.owners(partition) {
-                if let Some(cell) = engine.cell(owner, partition)
-                    && let Some(stable) = cell.see(|p| Arc::clone(p.stable()))
+                if let Some(shard) = engine.shard(owner, partition)
+                    && let Some(stable) = shard.see(|p| Arc::clone(p.stable()))
                 {
                     token.prune(partition, &stable);
                 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::builder::ClusterError;
-use super::cell::lock;
+use super::shard::lock;
 use crate::driver::threading::Mutex;
 
 /// The longest latency that can be asked for.

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use super::cell::{NodeCell, lock};
 use super::engine::{Engine, Work};
 use super::machine::Machine;
+use super::shard::{Shard, lock};
 use super::topology::Topology;
 use super::{Cluster, WaitTimeout};
 use crate::driver::threading::Ordering;
@@ -180,50 +180,50 @@ impl<P: Policy> Engine<P> {
         let unreachable = unreachable.collect();
         for (id, assignment) in known.layout.assignments() {
             if id != PartitionId::LAYOUT && assignment.seat_of(machine.id).is_some() {
-                machine.ensure_cell(id);
+                machine.ensure_shard(id);
             }
         }
-        for cell in machine.cells() {
-            self.follow_in(cell, known, &unreachable);
+        for shard in machine.shards() {
+            self.follow_in(shard, known, &unreachable);
         }
         if let Some(stand_in) = &mut *lock(&machine.stand_in) {
             stand_in.follow(&known.layout);
         }
     }
 
-    fn follow_in(&self, cell: &NodeCell<P>, known: &Known, unreachable: &BTreeSet<NodeId>) {
-        let Some(placing) = known.placing(cell.config.partition, unreachable) else {
+    fn follow_in(&self, shard: &Shard<P>, known: &Known, unreachable: &BTreeSet<NodeId>) {
+        let Some(placing) = known.placing(shard.config.partition, unreachable) else {
             return;
         };
-        let mut state = cell.enter();
+        let mut state = shard.enter();
         let mut work = Work::default();
         let now = self.now();
         if let Some(partition) = &mut state.partition
             && !partition.follow(placing, now)
             && let Some(former) = state.partition.take()
         {
-            self.queue_outputs(cell, 0, former.give_up_seat().outputs, &mut work);
+            self.queue_outputs(shard, 0, former.give_up_seat().outputs, &mut work);
         }
         if state.partition.is_none() && !state.has_failed {
-            let config = cell.config.clone();
+            let config = shard.config.clone();
             let random = self.random();
             if let Some(partition) = Partition::take_seat(config, placing, false, random, now) {
                 state.start(partition);
             }
         }
-        self.release(cell, state, &mut work);
+        self.release(shard, state, &mut work);
         self.run(&mut work);
     }
 
     /// Requests the next chunk for a node's new partitions, if the rate limit allows it.
     fn copy(&self, topology: &mut Topology, machine: &Machine<P>, layout: &Layout) {
-        let mut cells = machine.cells();
-        cells.retain(|cell| {
-            cell.see(Partition::state) == Some(replica_proto::protocol::State::Copying)
+        let mut shards = machine.shards();
+        shards.retain(|shard| {
+            shard.see(Partition::state) == Some(replica_proto::protocol::State::Copying)
         });
         let at_ms = self.now().elapsed_ms;
-        let take = |cell: &&NodeCell<P>| self.input(cell, |p, _| p.take_copied_bytes())?;
-        if let Some(bytes) = cells.iter().filter_map(take).reduce(usize::saturating_add) {
+        let take = |shard: &&Shard<P>| self.input(shard, |p, _| p.take_copied_bytes())?;
+        if let Some(bytes) = shards.iter().filter_map(take).reduce(usize::saturating_add) {
             let bytes = bytes as u64;
             let chunk = Chunk::Received { at_ms, bytes };
             topology.chunks.insert(machine.id, chunk);
@@ -235,9 +235,8 @@ impl<P: Policy> Engine<P> {
                 at_ms + bytes * 1_000 / layout.copy_bytes_per_second()
             }
         };
-        let request =
-            |cell: &&NodeCell<P>| self.input(cell, Partition::request_chunk) == Some(true);
-        if due_ms <= at_ms && cells.iter().any(request) {
+        let request = |shard: &&Shard<P>| self.input(shard, Partition::request_chunk) == Some(true);
+        if due_ms <= at_ms && shards.iter().any(request) {
             topology
                 .chunks
                 .insert(machine.id, Chunk::Requested { at_ms });
@@ -264,8 +263,8 @@ impl<P: Policy> Engine<P> {
     fn report(&self, id: PartitionId, assignment: &Assignment, seat: &Seat) -> SeatReport {
         let mut report = SeatReport::without_replica(assignment, seat);
         if id != PartitionId::LAYOUT {
-            let cell = self.cell(seat.node, id);
-            let running = cell.and_then(|cell| cell.see(Partition::seat_report));
+            let shard = self.shard(seat.node, id);
+            let running = shard.and_then(|shard| shard.see(Partition::seat_report));
             return running.unwrap_or(report);
         }
         // No node stores the layout, so its partition has nothing to copy or to hand over.

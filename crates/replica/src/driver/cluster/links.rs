@@ -5,7 +5,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
-use super::cell::lock;
+use super::shard::lock;
 use super::{Cluster, ClusterError};
 use crate::driver::threading::{AtomicBool, AtomicU64, Mutex, Ordering, RwLock};
 use replica_proto::api::{NodeId, Policy};

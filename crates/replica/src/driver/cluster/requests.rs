@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use super::cell::NodeCell;
 use super::engine::{Engine, Work};
+use super::shard::Shard;
 use super::waiting::{Answer, Place};
 use crate::driver::threading::Moment;
 use replica_proto::api::{
@@ -17,8 +17,8 @@ impl<P: Policy> Engine<P> {
     /// reply.
     pub(super) fn execute(&self, node: NodeId, mut request: Request<P::Write>) -> Answer<P::Cell> {
         let partition = self.placement().partition_of(request.command.key());
-        if let Some(cell) = self.cell(node, partition) {
-            match self.execute_at(cell, request) {
+        if let Some(shard) = self.shard(node, partition) {
+            match self.execute_at(shard, request) {
                 ControlFlow::Break(answer) => return answer,
                 ControlFlow::Continue(unstarted) => request = unstarted,
             }
@@ -67,17 +67,17 @@ impl<P: Policy> Engine<P> {
         let owners = self.layout().owners(partition);
         let is_cut = |owner| self.links.is_cut(node, owner) || self.links.is_cut(owner, node);
         let reached = owners.iter().filter(|owner| !is_cut(**owner));
-        let cells = reached.filter_map(|owner| self.cell(*owner, partition));
+        let shards = reached.filter_map(|owner| self.shard(*owner, partition));
         // A replica would wait for the session's writes, which another replica may already have.
         if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
-            let read = |cell: &NodeCell<P>| cell.see(|p| p.read_one(key, &request.floor))?.ok()?;
-            if let Some(outcome) = cells.clone().find_map(read) {
+            let read = |shard: &Shard<P>| shard.see(|p| p.read_one(key, &request.floor))?.ok()?;
+            if let Some(outcome) = shards.clone().find_map(read) {
                 return Ok(outcome);
             }
         }
         let mut is_moving = false;
-        for cell in cells {
-            match self.execute_at(cell, request.clone()).break_value() {
+        for shard in shards {
+            match self.execute_at(shard, request.clone()).break_value() {
                 None | Some(Err(RequestError::Moving { .. })) => is_moving = true,
                 // The node that the client asked has not failed.
                 Some(Err(RequestError::NodeFailed(_))) => {}
@@ -92,15 +92,15 @@ impl<P: Policy> Engine<P> {
         })
     }
 
-    /// Runs a request at one cell. Returns the request if a layout change keeps it from starting.
+    /// Runs a request at one shard. Returns the request if a layout change keeps it from starting.
     fn execute_at(
         &self,
-        cell: &NodeCell<P>,
+        shard: &Shard<P>,
         request: Request<P::Write>,
     ) -> ControlFlow<Answer<P::Cell>, Request<P::Write>> {
-        let node = cell.node;
+        let node = shard.node;
         if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
-            let state = cell.look();
+            let state = shard.look();
             if state.is_moving() {
                 return ControlFlow::Continue(request);
             }
@@ -117,46 +117,46 @@ impl<P: Policy> Engine<P> {
         }
         let is_write = request.command.is_write();
         let mut work = Work::default();
-        let mut state = cell.enter();
+        let mut state = shard.enter();
         if state.is_moving() {
-            self.release_and_run(cell, state);
+            self.release_and_run(shard, state);
             return ControlFlow::Continue(request);
         }
         state.last_request += 1;
         let id = RequestId(state.last_request);
         let ends = state.ends;
-        work.awaited = Some((node, cell.config.partition, id));
+        work.awaited = Some((node, shard.config.partition, id));
         let now = self.now();
         match &mut state.partition {
             Some(partition) => partition.handle_request(id, request, now),
             None => work.answer = Some(Err(RequestError::NodeFailed(node))),
         }
-        self.release(cell, state, &mut work);
+        self.release(shard, state, &mut work);
         self.run(&mut work);
         ControlFlow::Break(match work.answer {
             Some(answer) => answer,
-            None => self.wait(cell, id, ends, is_write),
+            None => self.wait(shard, id, ends, is_write),
         })
     }
 
     /// Waits for an answer that another thread will bring.
     fn wait(
         &self,
-        cell: &NodeCell<P>,
+        shard: &Shard<P>,
         request: RequestId,
         ends: u64,
         is_write: bool,
     ) -> Answer<P::Cell> {
-        let place = match cell.waiting.register(request) {
+        let place = match shard.waiting.register(request) {
             Place::Answered(answer) => return answer,
             Place::Waits(place) => place,
         };
-        if cell.look().ends != ends {
-            cell.waiting.answer_if_asked(request, cell.failed());
+        if shard.look().ends != ends {
+            shard.waiting.answer_if_asked(request, shard.failed());
         }
         // The node itself answers by the deadline; the rest is for a node that is very late.
-        let limit_ms = 2 * cell.config.request_timeout_ms + 1_000;
-        match cell.waiting.wait(&place, Duration::from_millis(limit_ms)) {
+        let limit_ms = 2 * shard.config.request_timeout_ms + 1_000;
+        match shard.waiting.wait(&place, Duration::from_millis(limit_ms)) {
             Some(Err(RequestError::NodeFailedUnderWrite(node))) if !is_write => {
                 Err(RequestError::NodeFailed(node))
             }

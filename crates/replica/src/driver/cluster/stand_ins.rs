@@ -1,8 +1,8 @@
 //! Drives each node's [`StandIn`].
 
-use super::cell::{Delivery, lock};
 use super::engine::{Engine, Work};
 use super::machine::Machine;
+use super::shard::{Delivery, lock};
 use replica_proto::api::{ClockKind, NodeId, Policy};
 use replica_proto::protocol::{Now, StandIn};
 

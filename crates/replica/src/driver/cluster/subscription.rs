@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
-use super::cell::lock;
+use super::shard::lock;
 use crate::driver::threading::{Condvar, Moment, Mutex};
 use replica_proto::api::NodeId;
 

@@ -25,7 +25,7 @@ fn cluster(nodes: u32) -> Cluster {
 fn a_busy_node_is_not_waited_for_and_gets_its_messages_later() {
     let cluster = cluster(3);
     let engine = &cluster.inner.engine;
-    let busy = engine.cell(NodeId(3), PartitionId(0)).expect("an owner");
+    let busy = engine.shard(NodeId(3), PartitionId(0)).expect("an owner");
     let guard = busy.enter();
     for (node, key) in [(1, "a"), (2, "b"), (1, "c")] {
         let done = cluster
@@ -76,8 +76,8 @@ fn a_panic_fails_the_node_it_happened_in_and_no_other() {
     );
     std::thread::scope(|scope| {
         let panics = scope.spawn(|| {
-            let cell = cluster.inner.engine.cell(NodeId(3), PartitionId(0));
-            let _guard = cell.expect("an owner").enter();
+            let shard = cluster.inner.engine.shard(NodeId(3), PartitionId(0));
+            let _guard = shard.expect("an owner").enter();
             std::panic::resume_unwind(Box::new("a planted panic"));
         });
         assert!(panics.join().is_err());
@@ -113,8 +113,8 @@ fn after_a_panic_in_one_partition_the_keys_of_all_are_told_again() {
     }
     std::thread::scope(|scope| {
         let panics = scope.spawn(|| {
-            let cell = cluster.inner.engine.cell(NodeId(3), partitions[0]);
-            let _guard = cell.expect("an owner").enter();
+            let shard = cluster.inner.engine.shard(NodeId(3), partitions[0]);
+            let _guard = shard.expect("an owner").enter();
             std::panic::resume_unwind(Box::new("a planted panic"));
         });
         assert!(panics.join().is_err());
@@ -144,23 +144,23 @@ fn a_read_that_waits_for_one_write_is_answered_when_its_node_is_taken_down() {
     let written = cluster.node(NodeId(1)).execute(written).expect("it is up");
     session.note(b"a", &written).expect("a small token");
     let engine = &cluster.inner.engine;
-    let cell = engine
-        .cell(NodeId(3), PartitionId(0))
+    let shard = engine
+        .shard(NodeId(3), PartitionId(0))
         .expect("it owns all keys");
     let id = RequestId(u64::MAX);
     let read = Command::get("a".into());
-    let mut state = cell.enter();
+    let mut state = shard.enter();
     if let Some(partition) = &mut state.partition {
         partition.handle_request(id, session.request(read, Level::One), engine.now());
     }
     let mut work = Work::default();
-    engine.release(cell, state, &mut work);
+    engine.release(shard, state, &mut work);
     engine.run(&mut work);
-    let Place::Waits(place) = cell.waiting.register(id) else {
+    let Place::Waits(place) = shard.waiting.register(id) else {
         panic!("it cannot be answered yet");
     };
     cluster.fail(NodeId(3));
-    let answer = cell.waiting.wait(&place, Duration::ZERO);
+    let answer = shard.waiting.wait(&place, Duration::ZERO);
     assert!(matches!(answer, Some(Err(_))), "{answer:?}");
 }
 
@@ -169,7 +169,7 @@ fn a_read_that_waits_for_one_write_is_answered_when_its_node_is_taken_down() {
 fn a_message_left_while_somebody_reads_is_taken_back_by_who_left_it() {
     let cluster = cluster(3);
     let engine = &cluster.inner.engine;
-    let [from, to] = [1, 3].map(|node| engine.cell(NodeId(node), PartitionId(0)));
+    let [from, to] = [1, 3].map(|node| engine.shard(NodeId(node), PartitionId(0)));
     let from = from.expect("an owner");
     let to = to.expect("an owner");
     let mut state = from.enter();
@@ -181,7 +181,7 @@ fn a_message_left_while_somebody_reads_is_taken_back_by_who_left_it() {
         crate::Output::Send { envelope, .. } => Some(envelope),
         _ => None,
     });
-    let delivery = cell::Delivery {
+    let delivery = shard::Delivery {
         from: from.node,
         to: to.node,
         partition: PartitionId(0),
@@ -372,7 +372,7 @@ fn expiring_set_replies_to_its_steps_and_disappears_from_local_reads() -> Result
     while node.run("k", [Step::Ttl], Level::One)? != [Reply::Ttl(Ttl::Missing)] {}
     assert!(
         node.cell_local(b"k")?
-            .is_none_or(|cell| cell.store.is_empty())
+            .is_none_or(|shard| shard.store.is_empty())
     );
     assert!(node.local_keys("")?.is_empty());
     Ok(())

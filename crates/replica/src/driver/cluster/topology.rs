@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::RecoverError;
-use super::cell::{NodeCell, NodeState, lock};
 use super::engine::Engine;
 use super::layouts::Chunk;
 use super::machine::Machine;
+use super::shard::{Shard, ShardState, lock};
 use super::subscription::Queue;
 use replica_proto::api::{NodeId, Policy};
 use replica_proto::internal::{Known, LayoutInternals as _, QuorumsInternals as _};
@@ -25,24 +25,24 @@ pub(super) struct Topology {
 
 impl<P: Policy> Engine<P> {
     pub(super) fn fail(&self, node: NodeId) {
-        self.take_down(node, NodeCell::end);
+        self.take_down(node, Shard::end);
     }
 
     pub(super) fn stop(&self, node: NodeId) {
-        self.take_down(node, NodeCell::stop);
+        self.take_down(node, Shard::stop);
     }
 
-    fn take_down(&self, node: NodeId, end: fn(&NodeCell<P>, &mut NodeState<P>)) {
+    fn take_down(&self, node: NodeId, end: fn(&Shard<P>, &mut ShardState<P>)) {
         let machine = self.machine(node);
         let mut topology = lock(&self.topology);
         machine.set_up(false);
         self.reset_stand_in(machine, false);
-        for cell in machine.cells() {
-            let mut state = cell.enter();
-            end(cell, &mut state);
-            self.release_and_run(cell, state);
+        for shard in machine.shards() {
+            let mut state = shard.enter();
+            end(shard, &mut state);
+            self.release_and_run(shard, state);
         }
-        if machine.cells().is_empty() {
+        if machine.shards().is_empty() {
             lock(&machine.subscribers).tell_of_failure();
         }
         self.announce(&mut topology);
@@ -51,9 +51,9 @@ impl<P: Policy> Engine<P> {
     pub(super) fn recover(&self, node: NodeId, accepts_loss: bool) -> Result<(), RecoverError> {
         let machine = self.machine(node);
         let mut topology = lock(&self.topology);
-        let cells = machine.cells();
-        let has_failed = !machine.is_up() || cells.iter().any(|cell| cell.look().has_failed);
-        let mut states = cells.iter().map(|cell| cell.see(Partition::state));
+        let shards = machine.shards();
+        let has_failed = !machine.is_up() || shards.iter().any(|shard| shard.look().has_failed);
+        let mut states = shards.iter().map(|shard| shard.see(Partition::state));
         let is_recovering =
             !has_failed && states.any(|s| matches!(s, Some(State::Recovering | State::Returning)));
         if !has_failed && !is_recovering {
@@ -70,8 +70,8 @@ impl<P: Policy> Engine<P> {
         }
         self.announce(&mut topology);
         if accepts_loss {
-            for cell in machine.cells() {
-                self.input(cell, Partition::handle_accept_loss);
+            for shard in machine.shards() {
+                self.input(shard, Partition::handle_accept_loss);
             }
         }
         Ok(())
@@ -82,11 +82,11 @@ impl<P: Policy> Engine<P> {
         let layout = self.layout();
         let node = machine.id;
         for (id, (_, assignment)) in layout.partitions().zip(layout.assignments()) {
-            let state = |node| self.cell(node, id)?.see(Partition::state);
+            let state = |node| self.shard(node, id)?.see(Partition::state);
             let set = &assignment.set;
             let is_kept = self
-                .cell(node, id)
-                .is_some_and(|cell| cell.look().stopped.is_some());
+                .shard(node, id)
+                .is_some_and(|shard| shard.look().stopped.is_some());
             if !set.contains(node) || state(node).is_some() || is_kept {
                 continue;
             }
@@ -103,11 +103,11 @@ impl<P: Policy> Engine<P> {
         Ok(())
     }
 
-    /// Gives each failed cell of a node the state machine that it has kept, or else an empty one
+    /// Gives each failed shard of a node the state machine that it has kept, or else an empty one
     /// if the node has a seat there.
     fn restart(&self, machine: &Machine<P>) {
-        for cell in machine.cells() {
-            let mut state = cell.enter();
+        for shard in machine.shards() {
+            let mut state = shard.enter();
             if let Some(kept) = state.stopped.take() {
                 state.start(*kept);
                 state.owes_all_keys = true;
@@ -116,14 +116,14 @@ impl<P: Policy> Engine<P> {
                 // After a layout change, `follow` starts the partition.
                 if !self.has_changed() {
                     let recovered =
-                        Partition::recover(cell.config.clone(), self.random(), self.now());
+                        Partition::recover(shard.config.clone(), self.random(), self.now());
                     state.start(recovered.expect("the configuration was valid at the start"));
                 }
             } else {
                 // A panic has spared this partition, but the subscribers have discarded its keys.
                 state.owes_all_keys = true;
             }
-            self.release_and_run(cell, state);
+            self.release_and_run(shard, state);
         }
         self.reset_stand_in(machine, true);
         if self.has_changed() {
@@ -141,8 +141,8 @@ impl<P: Policy> Engine<P> {
         if !machine.is_up() {
             queue.fail();
         }
-        for cell in machine.cells() {
-            let mut state = cell.enter();
+        for shard in machine.shards() {
+            let mut state = shard.enter();
             let is_first = state.subscribers.is_empty();
             state.subscribers.add(&queue);
             if state.has_failed {
@@ -152,7 +152,7 @@ impl<P: Policy> Engine<P> {
                 partition.watch_changes(true);
             }
             // Messages may have arrived in the inbox meanwhile.
-            self.release_and_run(cell, state);
+            self.release_and_run(shard, state);
         }
         queue
     }
@@ -180,8 +180,8 @@ impl<P: Policy> Engine<P> {
             return;
         };
         let up = self.machines().filter(|machine| machine.is_up());
-        let mut cells = up.flat_map(Machine::cells);
-        if cells.any(|cell| cell.peek().is_some_and(|state| state.has_failed)) {
+        let mut shards = up.flat_map(Machine::shards);
+        if shards.any(|shard| shard.peek().is_some_and(|state| state.has_failed)) {
             self.announce(&mut topology);
         }
     }
@@ -195,7 +195,12 @@ impl<P: Policy> Engine<P> {
     fn announce(&self, topology: &mut Topology) {
         let now_ms = self.now().elapsed_ms;
         for machine in self.machines() {
-            if machine.is_up() && machine.cells().iter().all(|cell| !cell.look().has_failed) {
+            if machine.is_up()
+                && machine
+                    .shards()
+                    .iter()
+                    .all(|shard| !shard.look().has_failed)
+            {
                 topology.failed_at_ms.remove(&machine.id);
             } else {
                 machine.set_up(false);
@@ -208,12 +213,12 @@ impl<P: Policy> Engine<P> {
         } else {
             self.stand_ins().map(|machine| machine.id).collect()
         };
-        for cell in self.cells() {
+        for shard in self.shards() {
             let others = any.iter();
-            let others = others.filter(|node| **node != cell.node && !cell.peers.contains(node));
-            for peer in others.chain(&cell.peers).copied() {
-                let reachable = self.reaches(cell.node, peer);
-                self.input(cell, |partition, now| {
+            let others = others.filter(|node| **node != shard.node && !shard.peers.contains(node));
+            for peer in others.chain(&shard.peers).copied() {
+                let reachable = self.reaches(shard.node, peer);
+                self.input(shard, |partition, now| {
                     partition.handle_reachable(peer, reachable, now);
                 });
             }
@@ -228,10 +233,10 @@ impl<P: Policy> Engine<P> {
             && !self.is_handing_off()
             && layout.partitions().all(|partition| {
                 let owners = layout.owners(partition).into_iter();
-                let mut cells = owners.filter_map(|owner| self.cell(owner, partition));
+                let mut shards = owners.filter_map(|owner| self.shard(owner, partition));
                 let mut first = None;
-                cells.all(|cell| {
-                    let agrees = cell.see(|partition| {
+                shards.all(|shard| {
+                    let agrees = shard.see(|partition| {
                         let knowledge = partition.replica().knowledge();
                         partition.state() == State::Up
                             && first.get_or_insert_with(|| knowledge.clone()) == knowledge
@@ -242,16 +247,16 @@ impl<P: Policy> Engine<P> {
     }
 
     /// Passes an input to a state machine, and delivers the resulting messages. Returns `None` if
-    /// the cell has no state machine.
+    /// the shard has no state machine.
     pub(super) fn input<T>(
         &self,
-        cell: &NodeCell<P>,
+        shard: &Shard<P>,
         feed: impl FnOnce(&mut Partition<P>, Now) -> T,
     ) -> Option<T> {
-        let mut state = cell.enter();
+        let mut state = shard.enter();
         let now = self.now();
         let result = state.partition.as_mut().map(|p| feed(p, now));
-        self.release_and_run(cell, state);
+        self.release_and_run(shard, state);
         result
     }
 }

@@ -1,24 +1,24 @@
-//! Answers that come on another thread than the one that asked.
+//! Handing a reply to the thread that waits for it, if another thread has produced the reply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cell::lock;
+use super::shard::lock;
 use crate::driver::threading::{Condvar, Moment, Mutex, tries, yield_now};
 use replica_proto::api::{Outcome, RequestError, RequestId};
 
-/// The answer to a request.
+/// The reply to a request.
 pub(super) type Answer<C> = Result<Outcome<C>, RequestError>;
 
-/// How often a waiting thread gives way before it sleeps: whoever holds the answer's message is at work
-/// on another core most of the time.
+/// How often a waiting thread yields before it sleeps. The thread that will produce the reply is
+/// usually running on another core.
 const YIELDS: usize = tries(32);
 
-/// The requests to one node that are answered by another thread than the one that asks.
+/// The requests to one shard that another thread completes.
 ///
-/// Most requests are answered on the thread that made them and never come here. Of the two threads that
-/// meet over the others either may come first.
+/// Most requests complete on their caller's thread, and never get an entry. For the others, either
+/// the caller or the reply may arrive here first.
 #[derive(Debug)]
 pub(super) struct Waiting<C> {
     entries: Mutex<BTreeMap<RequestId, Entry<C>>>,
@@ -30,7 +30,7 @@ enum Entry<C> {
     Asked(Arc<Slot<C>>),
     /// The answer came first.
     Answered(Answer<C>),
-    /// The thread has given up; the answer will be dropped.
+    /// The caller has timed out, so the reply is dropped.
     Abandoned,
 }
 
@@ -109,24 +109,24 @@ impl<C: Clone> Waiting<C> {
         answer.take()
     }
 
-    /// Gives an answer to the thread that waits for it, or will.
+    /// Hands a reply to its caller, which may not be waiting yet.
     pub(super) fn answer(&self, request: RequestId, answer: Answer<C>) {
         let mut entries = lock(&self.entries);
         match entries.remove(&request) {
             Some(Entry::Asked(slot)) => {
-                // Still under the lock of the entries, or a thread that gives up in this moment would
-                // find neither its entry nor its answer.
+                // The entries stay locked. Otherwise a caller that times out now would find neither
+                // its entry nor its reply.
                 slot.fill(answer);
             }
             None => {
                 entries.insert(request, Entry::Answered(answer));
             }
-            // The thread has given up, or, which requests rule out, was answered before.
+            // The caller has timed out. A request never gets a second reply.
             Some(Entry::Abandoned | Entry::Answered(_)) => {}
         }
     }
 
-    /// Answers every thread that waits: the node behind them is gone.
+    /// Hands the same reply to all waiting callers, because their node has failed.
     pub(super) fn answer_all(&self, answer: &Answer<C>) {
         lock(&self.entries).retain(|_, entry| {
             let Entry::Asked(slot) = entry else {
@@ -137,7 +137,7 @@ impl<C: Clone> Waiting<C> {
         });
     }
 
-    /// Answers a thread that waits, unless it has been answered.
+    /// Hands a reply to a waiting caller, unless that already has one.
     pub(super) fn answer_if_asked(&self, request: RequestId, answer: Answer<C>) {
         let mut entries = lock(&self.entries);
         if let Some(Entry::Asked(slot)) = entries.get(&request) {
@@ -146,7 +146,7 @@ impl<C: Clone> Waiting<C> {
         }
     }
 
-    /// Gives up; returns the answer after all if it came in this moment.
+    /// Stops waiting after a timeout. Returns the reply if it has just arrived.
     fn abandon(&self, place: &WaitingPlace<C>) -> Option<Answer<C>> {
         let mut entries = lock(&self.entries);
         if let Some(entry @ Entry::Asked(_)) = entries.get_mut(&place.request) {

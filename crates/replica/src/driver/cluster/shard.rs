@@ -1,4 +1,4 @@
-//! One partition of one node, with the locks around it.
+//! A *shard*: one partition of one node, with the locks around it.
 
 use bytes::Bytes;
 use crdt::causal::{Cell, DotRange};
@@ -68,20 +68,20 @@ struct Inbox<C> {
 /// A thread tries the lock after it has put a message into the inbox, and checks the inbox after it
 /// has released the lock. So the sender or the lock holder sees every queued message.
 #[derive(Debug)]
-pub(super) struct NodeCell<P: Policy> {
+pub(super) struct Shard<P: Policy> {
     pub(super) node: NodeId,
     pub(super) config: Config,
     /// The other replicas of the partition in layout 0.
     pub(super) peers: Vec<NodeId>,
     /// A thread never waits for another node's lock while it holds this one.
-    state: RwLock<NodeState<P>>,
+    state: RwLock<ShardState<P>>,
     inbox: Mutex<Inbox<P::Cell>>,
     pub(super) waiting: Waiting<P::Cell>,
 }
 
 /// What a node's lock guards.
 #[derive(Debug)]
-pub(super) struct NodeState<P: Policy> {
+pub(super) struct ShardState<P: Policy> {
     /// `None` while the node has failed, or has no seat in the partition.
     pub(super) partition: Option<Partition<P>>,
     /// The state machine of a node that is down and has kept its data.
@@ -95,7 +95,7 @@ pub(super) struct NodeState<P: Policy> {
     pub(super) owes_all_keys: bool,
 }
 
-impl<P: Policy> NodeState<P> {
+impl<P: Policy> ShardState<P> {
     /// Installs a new state machine.
     pub(super) fn start(&mut self, mut partition: Partition<P>) {
         partition.handle_upgraded();
@@ -139,17 +139,17 @@ impl<P: Policy> NodeState<P> {
     }
 }
 
-/// The write lock of a cell.
-pub(super) type Guard<'a, P> = RwLockWriteGuard<'a, NodeState<P>>;
+/// The write lock of a shard.
+pub(super) type Guard<'a, P> = RwLockWriteGuard<'a, ShardState<P>>;
 
-impl<P: Policy> NodeCell<P> {
-    /// Creates a cell without a state machine.
+impl<P: Policy> Shard<P> {
+    /// Creates a shard without a state machine.
     pub(super) fn new(config: Config, subscribers: Subscribers) -> Self {
         Self {
             node: config.node,
             peers: config.peers().collect(),
             config,
-            state: RwLock::new(NodeState {
+            state: RwLock::new(ShardState {
                 partition: None,
                 stopped: None,
                 has_failed: false,
@@ -189,7 +189,7 @@ impl<P: Policy> NodeCell<P> {
     }
 
     /// Takes the lock for reading: for a moment only.
-    pub(super) fn look(&self) -> RwLockReadGuard<'_, NodeState<P>> {
+    pub(super) fn look(&self) -> RwLockReadGuard<'_, ShardState<P>> {
         loop {
             match self.state.read() {
                 Ok(guard) => return guard,
@@ -219,7 +219,7 @@ impl<P: Policy> NodeCell<P> {
     }
 
     /// Takes the lock for reading, unless a writer holds it.
-    pub(super) fn peek(&self) -> Option<RwLockReadGuard<'_, NodeState<P>>> {
+    pub(super) fn peek(&self) -> Option<RwLockReadGuard<'_, ShardState<P>>> {
         match self.state.try_read() {
             Ok(guard) => Some(guard),
             Err(TryLockError::WouldBlock) => None,
@@ -261,7 +261,7 @@ impl<P: Policy> NodeCell<P> {
     }
 
     /// Drops the state machine, and reports the failure to waiting requests and to subscribers.
-    pub(super) fn end(&self, state: &mut NodeState<P>) {
+    pub(super) fn end(&self, state: &mut ShardState<P>) {
         state.partition = None;
         state.stopped = None;
         state.has_failed = true;
@@ -271,7 +271,7 @@ impl<P: Policy> NodeCell<P> {
     }
 
     /// Fails the partition like [`end`](Self::end), but keeps its state machine for a restart.
-    pub(super) fn stop(&self, state: &mut NodeState<P>) {
+    pub(super) fn stop(&self, state: &mut ShardState<P>) {
         let mut kept = state
             .partition
             .take()
