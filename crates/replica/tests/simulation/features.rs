@@ -100,20 +100,31 @@ fn coordinators_do_not_wait_for_each_others_abandoned_ballots() {
 
 #[test]
 fn oracle_learns_the_key_of_an_event_that_was_trimmed_at_once() {
-    run(Feature::Deltas, 373);
+    let report = run(Feature::Deltas, 373);
+    assert!(report.counters.truncated_answers > 0, "{report}");
+    assert!(report.counters.deltas_sent > 0, "{report}");
 }
 
 #[test]
 fn tombstone_beyond_the_drift_bound_is_collected_after_a_later_write() {
-    run(Feature::Expiry, 518);
+    let report = run(Feature::Expiry, 518);
+    assert!(report.counters.times_ahead > 0, "{report}");
+    assert!(report.counters.tombstones_purged > 0, "{report}");
 }
 
 #[test]
 fn forwarded_operation_of_a_crashed_node_ends_before_the_keys_are_removed() {
-    run(Feature::Atomic, 1448);
+    let report = run(Feature::Atomic, 1448);
+    assert!(report.setting.contains("7 nodes, K 5"), "{report}");
+    assert!(
+        report.course.pauses > 0 && report.counters.incarnations > 0,
+        "{report}"
+    );
 }
 
 #[test]
 fn replaced_machine_that_issued_a_removal_recovers_before_another_loses_its_data() {
-    run(Feature::Tables, 1994);
+    let report = run(Feature::Tables, 1994);
+    assert!(report.counters.fenced_messages > 0, "{report}");
+    assert!(report.counters.names_given_up > 0, "{report}");
 }
