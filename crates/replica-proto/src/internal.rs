@@ -16,6 +16,7 @@ pub use crate::layout::steps::{Reports, SeatReport, SeatReports, SeatState};
 pub use crate::protocol::layout_agent::known::Known;
 pub use crate::protocol::message::batches::{BatchKind, batch_kind, extend_batch};
 pub use crate::protocol::message::is_bulk;
+pub use crate::protocol::node::copy_pace::CopyPace;
 pub use crate::protocol::node::replication::is_for_stand_in;
 pub use crate::protocol::partition::seats::Placing;
 pub use crate::storage::memory::{Entries, apply};

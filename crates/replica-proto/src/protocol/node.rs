@@ -3,7 +3,7 @@
 mod admission;
 mod batching;
 mod behind;
-mod copy_pace;
+pub(crate) mod copy_pace;
 mod failure;
 mod fetch_window;
 mod flow;

@@ -8,7 +8,7 @@ const IDLE_DIVISOR: u64 = 4;
 
 /// Decides when the node requests its next chunk. One chunk is in flight at a time.
 #[derive(Debug, Default)]
-pub(super) struct CopyPace {
+pub struct CopyPace {
     /// When the chunk in flight counts as lost, or the next check is due. `None` if no partition is
     /// copying.
     next_ms: Option<u64>,
@@ -19,12 +19,12 @@ pub(super) struct CopyPace {
 
 impl CopyPace {
     /// Returns when the next chunk may be requested.
-    pub(super) fn due_ms(&self) -> Option<u64> {
+    pub fn due_ms(&self) -> Option<u64> {
         self.next_ms.map(|next_ms| next_ms.max(self.paid_ms))
     }
 
     /// Follows a new layout. A pause that another rate has caused ends.
-    pub(super) fn follow(&mut self, is_copying: bool, bytes_per_second: u64, now: Now) {
+    pub fn follow(&mut self, is_copying: bool, bytes_per_second: u64, now: Now) {
         self.next_ms = is_copying.then(|| self.next_ms.unwrap_or(now.elapsed_ms));
         if std::mem::replace(&mut self.bytes_per_second, bytes_per_second) != bytes_per_second {
             self.paid_ms = 0;
@@ -32,7 +32,7 @@ impl CopyPace {
     }
 
     /// Records that the node has checked its learners, and whether one has requested a chunk.
-    pub(super) const fn note_check(&mut self, is_requested: bool, config: &Config, now: Now) {
+    pub const fn note_check(&mut self, is_requested: bool, config: &Config, now: Now) {
         let pause_ms = if is_requested {
             2 * config.sync_interval_ms
         } else {
@@ -41,7 +41,8 @@ impl CopyPace {
         self.next_ms = Some(now.elapsed_ms + pause_ms);
     }
 
-    pub(super) fn note_chunk(&mut self, bytes: usize, now: Now) {
+    /// Records that a chunk of `bytes` has arrived.
+    pub fn note_chunk(&mut self, bytes: usize, now: Now) {
         let cost_ms = (bytes as u64).saturating_mul(1_000) / self.bytes_per_second.max(1);
         self.paid_ms = self.paid_ms.max(now.elapsed_ms).saturating_add(cost_ms);
         self.next_ms = Some(now.elapsed_ms);

@@ -90,13 +90,6 @@ impl<P: Policy> Cluster<P> {
     }
 }
 
-/// The latest chunk that a node has requested or received. It determines when the next one is due.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Chunk {
-    Requested { at_ms: u64 },
-    Received { at_ms: u64, bytes: u64 },
-}
-
 /// The reports of each node that is up, and for how many milliseconds each other node has been down.
 struct Collected(BTreeMap<NodeId, Result<SeatReports, u64>>);
 
@@ -166,7 +159,7 @@ impl<P: Policy> Engine<P> {
         for (node, _) in known.layout.members() {
             self.start_machine(node, &BTreeMap::new());
         }
-        topology.chunks.retain(|_, _| known.is_changing);
+        topology.paces.retain(|_, _| known.is_changing);
         for machine in self.machines().filter(|machine| machine.is_up()) {
             self.follow(machine, &known);
         }
@@ -221,25 +214,18 @@ impl<P: Policy> Engine<P> {
         shards.retain(|shard| {
             shard.see(Partition::state) == Some(replica_proto::protocol::State::Copying)
         });
-        let at_ms = self.now().elapsed_ms;
-        let take = |shard: &&Shard<P>| self.input(shard, |p, _| p.take_copied_bytes())?;
-        if let Some(bytes) = shards.iter().filter_map(take).reduce(usize::saturating_add) {
-            let bytes = bytes as u64;
-            let chunk = Chunk::Received { at_ms, bytes };
-            topology.chunks.insert(machine.id, chunk);
-        }
-        let due_ms = match topology.chunks.get(&machine.id) {
-            None => 0,
-            Some(Chunk::Requested { at_ms }) => at_ms + 2 * self.config.sync_interval_ms,
-            Some(Chunk::Received { at_ms, bytes }) => {
-                at_ms + bytes * 1_000 / layout.copy_bytes_per_second()
+        let now = self.now();
+        let pace = topology.paces.entry(machine.id).or_default();
+        pace.follow(!shards.is_empty(), layout.copy_bytes_per_second(), now);
+        for shard in &shards {
+            if let Some(Some(bytes)) = self.input(shard, |p, _| p.take_copied_bytes()) {
+                pace.note_chunk(bytes, now);
             }
-        };
-        let request = |shard: &&Shard<P>| self.input(shard, Partition::request_chunk) == Some(true);
-        if due_ms <= at_ms && shards.iter().any(request) {
-            topology
-                .chunks
-                .insert(machine.id, Chunk::Requested { at_ms });
+        }
+        if pace.due_ms().is_some_and(|due_ms| due_ms <= now.elapsed_ms) {
+            let request =
+                |shard: &&Shard<P>| self.input(shard, Partition::request_chunk) == Some(true);
+            pace.note_check(shards.iter().any(request), &self.config, now);
         }
     }
 

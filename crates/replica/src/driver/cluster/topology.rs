@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use super::RecoverError;
 use super::engine::Engine;
-use super::layouts::Chunk;
 use super::machine::Machine;
 use super::shard::{Shard, ShardState, lock};
 use super::subscription::Queue;
 use replica_proto::api::{NodeId, Policy};
-use replica_proto::internal::{Known, LayoutInternals as _, QuorumsInternals as _};
+use replica_proto::internal::{CopyPace, Known, LayoutInternals as _, QuorumsInternals as _};
 use replica_proto::protocol::{Now, Partition, State};
 
 /// The state that changes with the layout and with the nodes that are up.
@@ -19,8 +18,8 @@ use replica_proto::protocol::{Now, Partition, State};
 pub(super) struct Topology {
     /// When each node that is down has failed.
     pub(super) failed_at_ms: BTreeMap<NodeId, u64>,
-    /// The latest chunk of each node that copies.
-    pub(super) chunks: BTreeMap<NodeId, Chunk>,
+    /// When each node may request its next chunk, during a layout change.
+    pub(super) paces: BTreeMap<NodeId, CopyPace>,
 }
 
 impl<P: Policy> Engine<P> {
