@@ -3,6 +3,7 @@
 mod changes;
 mod conditions;
 mod copies;
+mod drivers;
 mod lost_disks;
 mod switches;
 mod tombstones;
