@@ -46,12 +46,12 @@
 //! example needs the features `derive`, `getrandom` and `json`:
 //!
 //! ```
-//! use crdt::{Counter, Crdt, Doc, Text, Unknown};
+//! use crdt::{Crdt, Doc, ResettableCounter, Text, Unknown};
 //!
 //! #[derive(Crdt)]
 //! struct Trip {
 //!     notes: Text,
-//!     votes: Counter,
+//!     votes: ResettableCounter,
 //!     rest: Unknown, // keeps the fields that later versions add
 //! }
 //!
@@ -80,7 +80,7 @@
 //! | a record | a struct with `#[derive(Crdt)]` | each field merges separately | [`document`] |
 //! | a plain value | [`Register`] | one write wins | [`register`] |
 //! | a value whose conflicts the user resolves | [`MvCell`] | all writes are kept | [`register`] |
-//! | a count | [`Counter`] | all add up | [`counter`] |
+//! | a count | [`counter::ResettableCounter`] | all add up | [`counter`] |
 //! | a boolean | [`EnableWinsFlag`] | an enable wins over a disable | [`flag`] |
 //! | editable text | [`Text`] | all apply, and do not interleave | [`sequence`] |
 //! | ordered items | [`RecordList`] | a remove wins; moves never duplicate an item | [`sequence`] |
