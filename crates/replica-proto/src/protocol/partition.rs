@@ -4,21 +4,27 @@
 //! with the current time, then takes what is [`Ready`]: first the changes to make durable, then the
 //! outputs to send.
 //!
-//! Three files each follow one path from start to end: a quorum write in `coordinator/write.rs`, a
-//! quorum read in `coordinator/read.rs`, and catching up in `catch_up.rs`. They use these names,
-//! which messages and the public API have fixed:
+//! Four files each follow one path: a quorum write in `coordinator/write.rs`, a quorum read in
+//! `coordinator/read.rs`, fetching missed writes in `catch_up.rs`, and the recovery after a loss of
+//! data in `lifecycle/recovery.rs`. They use these names, which messages and the API have fixed:
 //!
 //! | Name | Meaning |
 //! |---|---|
+//! | `K`, `W`, `R` | the number of replicas, and the sizes of the write and read quorums |
 //! | event, dot | one write, and its name: a replica ID and a counter |
 //! | cell | the state of one key |
-//! | listing | a delta of one key or key range, which any replica can join |
+//! | listing | a part of a replica's state, for one key or key range, which any replica can join |
 //! | knowledge | a replica's causal context: the events that it has seen |
 //! | base, exception | the knowledge that holds for all keys, and further knowledge of some keys |
-//! | floor | the events that a client's session has seen |
-//! | life | a random number that identifies one start of a node |
+//! | floor, met | the events that a client's session has seen; the guarantees that a reply reports |
+//! | ready, reconciled, `Up` | the replica serves requests and counts in quorums |
+//! | incarnation, view | a replica ID, which a node changes when it loses data; all that are known |
+//! | fenced incarnation | one that a later incarnation has replaced, so that its messages are dropped |
+//! | fence of a key | the ballot that a replica has promised to an atomic operation |
+//! | life, boot ID | a random number, new whenever a node starts or discards its data |
 //! | owner, learner, leaver | a replica, a node that copies to become one, and a former one |
 //! | epoch | the period in which one replica set serves a partition |
+//! | gossip | the mode without quorums, in which no node knows all replicas |
 //!
 //! The state is split into parts, which expose methods and smaller parts.
 //!

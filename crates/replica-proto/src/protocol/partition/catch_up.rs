@@ -14,12 +14,14 @@
 //! event log. The reply's [`Extent`] says how far that went:
 //!
 //! - `Complete`: the requester now has everything that the source had.
-//! - `Part`: the message is full. The requester asks again, with its new knowledge.
-//! - `Truncated`: the log does not reach back far enough. The requester copies all keys in *chunks*,
-//!   a *full state transfer*, and then asks for the writes that have happened meanwhile.
+//! - `Part`: the message is full, or leaves out writes that are already on their way. If it has
+//!   brought anything new, the requester asks again with its new knowledge.
+//! - `Truncated`: the log does not reach back far enough. If no other peer's does either, the
+//!   requester copies all keys in *chunks*, a *full state transfer*. It then asks for the writes that
+//!   have happened meanwhile.
 //! - `KnowledgeOnly`: the request wanted no entries, only the source's knowledge.
 //!
-//! Joining is idempotent and the source keeps no state, so any message may be lost or repeated.
+//! Joining is idempotent and each request says where to go on, so any message may be lost or repeated.
 //!
 //! Step 1 is in [`fetch`](super::fetch), which sends one request at a time. It has these callers:
 //!
@@ -29,6 +31,9 @@
 //! | a peer becomes reachable | `Partition::greet` | the reply is complete |
 //! | a restart, lost data or a new epoch | `lifecycle::Recovery` | the node has what enough sources first reported, and then serves |
 //! | a layout change gives the node the partition | `lifecycle::Copying` | the layout switches |
+//!
+//! A node that has lost its data has further steps before and after these, and starts with a
+//! transfer. `lifecycle/recovery.rs` tells that path.
 //!
 //! [`missing`] chooses the entries of a reply. [`evidence`] and [`incarnations`] handle what a reply
 //! carries besides entries, none of which a plain exchange needs.
@@ -123,9 +128,12 @@ impl<P: Policy> Partition<P> {
         if !self.cx.is_addressee(answer) {
             return;
         }
-        let asks_for_next_part = answer.extent != Extent::KnowledgeOnly
-            && self.cx.note_entries(from, answer.extent, received);
+        let mut asks_for_next_part = false;
+        if answer.extent != Extent::KnowledgeOnly {
+            asks_for_next_part = self.cx.queue_next_part(from, answer.extent, received);
+        }
         self.note_merged(origin, answer);
+        self.add_recovery_source(origin, answer);
         if !asks_for_next_part {
             self.follow_up(from, answer, needs_transfer);
         }
@@ -151,7 +159,8 @@ impl<P: Policy> Partition<P> {
         } else if needs_transfer {
             cx.transfer_from(&[from]);
         } else if !cx.fetcher.is_behind() && cx.local.knowledge().exception_count() == 0 {
-            // The logs have supplied the rest of a transfer that lost its source.
+            // An unfinished transfer leaves exceptions: the copied keys are ahead of the base. None
+            // remains, so the logs have supplied the rest of a transfer that lost its source.
             cx.fetcher.end_transfer();
         }
     }

@@ -153,6 +153,7 @@ impl<P: Policy> Coordinator<P> {
             timeout_ms,
             operation,
         } = request;
+        // A session's dependencies on the epochs up to this node's are met.
         if let Some(events) = epochs::without(&floor.context, cx.members.epoch()) {
             floor.context = events;
         }
@@ -189,6 +190,7 @@ impl<P: Policy> Coordinator<P> {
                     id: operation.id.of_key(&key),
                     ..operation
                 });
+                // A context comes from a read's result, whose epochs are no events of the key.
                 let events = |read| epochs::without(&read, u32::MAX).unwrap_or(read);
                 let write = NewWrite {
                     request: id,
@@ -197,7 +199,7 @@ impl<P: Policy> Coordinator<P> {
                     level,
                     met: Met::asked(level, &floor),
                     above: floor.time,
-                    ..NewWrite::unawaited(key, write, timer)
+                    ..NewWrite::new(key, write, timer)
                 };
                 self.prepare_write(cx, write, floor);
             }

@@ -256,7 +256,8 @@ impl Fetcher {
 }
 
 impl<P: Policy> Context<P> {
-    /// Asks `node` for the entries that are missing here, after the earlier requests.
+    /// Step 1: asks `node` for the entries that are missing here, after the earlier requests.
+    /// [`send_sync_request`](Self::send_sync_request) sends the message in its turn.
     pub(super) fn request_entries(&mut self, node: NodeId) {
         self.fetcher.enqueue(node);
         self.send_next_request();
@@ -347,8 +348,8 @@ impl<P: Policy> Context<P> {
         self.send_next_request();
     }
 
-    /// Records a joined anti-entropy reply. Returns whether its source will be asked for more.
-    pub(super) fn note_entries(
+    /// Records a joined reply, and queues a request for its next part. Returns whether there is one.
+    pub(super) fn queue_next_part(
         &mut self,
         source: NodeId,
         extent: Extent,

@@ -330,16 +330,19 @@ impl Lifecycle {
         let was_entering = recovery.is_entering();
         let has_caught_up = recovery.has_caught_up(cx);
         match (recovery.is_returning(), has_caught_up) {
+            // The node has recovered from a loss of data, or has entered an epoch.
             (false, true) if recovery.has_stale_copy(cx) => return Some(Transition::StaleCopy),
             (false, true) => {
                 recovery.inherit_retired(cx);
                 self.tenure = Tenure::default();
             }
+            // The node has restarted with its data, and its peers have confirmed that.
             (true, true) => {
                 self.is_confirmed = true;
                 self.copied_id.forget_replaced();
                 cx.counters.returns_confirmed += 1;
             }
+            // They have not, but the node does not wait for ever.
             (true, false) if recovery.has_timed_out(cx.now) => {
                 cx.counters.returns_unconfirmed += 1;
             }

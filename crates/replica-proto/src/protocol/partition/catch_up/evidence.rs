@@ -105,6 +105,17 @@ impl<P: Policy> Partition<P> {
             };
             cx.members.peers.note_copied(from, sender, copied);
         }
+    }
+
+    /// Lets a running recovery take the sender as a source. The first source of a node that has lost
+    /// its data is asked for a full state transfer at once.
+    pub(super) fn add_recovery_source(
+        &mut self,
+        origin: &Origin<'_>,
+        answer: &SyncAnswer<P::Cell>,
+    ) {
+        let cx = &mut self.cx;
+        let Origin { from, sender, .. } = *origin;
         if let Some(recovery) = self.lifecycle.recovery_mut() {
             recovery.note_peer_state(from, answer.reconciled || answer.returning);
             if recovery.note_source(cx, sender, answer, (origin.clock, origin.is_sealed)) {

@@ -21,11 +21,11 @@ impl<P: Policy> Coordinator<P> {
     /// Adds an operation to the queue of `key`, and starts it if it is the first.
     pub(super) fn enqueue(&mut self, cx: &mut Context<P>, key: &Bytes, job: Job<P::Write>) {
         self.jobs.push_back(key, job);
-        self.advance(cx, key);
+        self.start_waiting_jobs(cx, key);
     }
 
     /// Starts the operations of `key` in order, until one of them has to wait.
-    pub(super) fn advance(&mut self, cx: &mut Context<P>, key: &Bytes) {
+    pub(super) fn start_waiting_jobs(&mut self, cx: &mut Context<P>, key: &Bytes) {
         while let Some(queue) = self.jobs.get_mut(key) {
             if queue.round.is_some() {
                 return;
@@ -75,7 +75,7 @@ impl<P: Policy> Coordinator<P> {
                     is_stored: is_stored && job.mode == Mode::AfterRead,
                     met: job.met,
                     above: job.floor.time,
-                    ..NewWrite::unawaited(key.clone(), write, job.timer)
+                    ..NewWrite::new(key.clone(), write, job.timer)
                 };
                 self.start_write(cx, &write);
             }
@@ -102,7 +102,7 @@ impl<P: Policy> Coordinator<P> {
             let is_unchanged = P::BY_TIME || self.writes.pending.requests(key).next().is_none();
             self.start_job(cx, key, 0, is_stored && is_unchanged);
         }
-        self.advance(cx, key);
+        self.start_waiting_jobs(cx, key);
     }
 
     /// Executes the operations of a round whose ballot a quorum has promised, and writes the result
@@ -215,7 +215,7 @@ impl<P: Policy> Coordinator<P> {
             queue.turns.end_other(from, cx.now.elapsed_ms, turn_ms);
             queue.paused_until_ms = 0;
             queue.refusals = 0;
-            self.advance(cx, key);
+            self.start_waiting_jobs(cx, key);
         }
     }
 }

@@ -84,7 +84,7 @@ impl<P: Policy> Coordinator<P> {
             self.writes.fail_expired(cx, key);
         }
         if self.writes.reissue(cx, dot, time) {
-            return self.advance(cx, key);
+            return self.start_waiting_jobs(cx, key);
         }
         let may_repeat = |attempt: &_| is_unseen(cx, key, attempt, false);
         let stopped = self
@@ -100,7 +100,7 @@ impl<P: Policy> Coordinator<P> {
         if self.writes.is_in_doubt(cx, key) {
             self.look_up_atomically(cx, key);
         }
-        self.advance(cx, key);
+        self.start_waiting_jobs(cx, key);
     }
 
     /// Replaces the pending writes of `key` with atomic operations that look for their events. A

@@ -82,7 +82,7 @@ impl<P: Policy> Coordinator<P> {
         for key in self.jobs.keys() {
             self.jobs.fail_expired(cx, &key);
             self.review_writes(cx, &key, cx.local.id());
-            self.advance(cx, &key);
+            self.start_waiting_jobs(cx, &key);
         }
     }
 

@@ -46,7 +46,7 @@ impl<P: Policy> Writes<P> {
                 },
                 timestamp,
                 update: None,
-                held: timestamp,
+                latest: timestamp,
                 took_effect: false,
                 reply: applied.reply,
             });
@@ -65,7 +65,7 @@ impl<P: Policy> Writes<P> {
             attempt,
             timestamp: applied.timestamp,
             update: Some(update),
-            held: applied.held.unwrap_or_default().max(applied.timestamp),
+            latest: applied.held.unwrap_or_default().max(applied.timestamp),
             took_effect: applied.took_effect,
             reply: applied.reply,
         })

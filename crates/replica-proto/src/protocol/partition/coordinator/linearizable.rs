@@ -51,7 +51,7 @@ impl<P: Policy> Coordinator<P> {
         {
             let Some((_, outcome)) = back.read else {
                 self.jobs.complete_round(cx, &pending.key);
-                return self.advance(cx, &pending.key);
+                return self.start_waiting_jobs(cx, &pending.key);
             };
             cx.counters.write_backs += 1;
             cx.reply(back.request, outcome);

@@ -8,8 +8,8 @@
 //!   | <- Read --   5. end_query          -- Repair -->  (those that differ)
 //! ```
 //!
-//! The coordinator sends a digest of its own value. A replica with the same value replies without
-//! data, and any other sends its state. The coordinator joins each reply into its own map. Once it has
+//! The coordinator sends a digest of its own value. A replica with the same value normally replies
+//! without data, and any other sends its state. The coordinator joins each reply into its own map. Once it has
 //! merged `R` states, including its own, the result is simply its own value. It then sends that value
 //! to the replicas that had another (read repair).
 //!
@@ -20,9 +20,12 @@
 //! |---|---|
 //! | the level is `Linearizable` | the result is written back first: [`linearizable`] |
 //! | the level is `Sloppy` | the read also asks stand-ins: [`sloppy`] |
-//! | the client has a session | the read also waits for the session's writes: [`sessions`] |
+//! | the client has a session | all replicas send their states, and the read waits for the session's writes: [`sessions`] |
+//! | a reply changes a value with concurrent writes | replicas that sent no data are asked again: `requery_digest_replies` |
+//! | the value is large | replies carry only changes, and anti-entropy does the repair |
 //! | a replica is silent | the query is sent again until its deadline: [`interruptions`] |
-//! | the query precedes a write | [`ordering`], [`retries`] or [`atomic`] goes on |
+//! | the query precedes a write | [`ordering`] or [`retries`] goes on |
+//! | it precedes a *round*: the operations that wait for one key | [`atomic`] executes them |
 //!
 //! [`linearizable`]: super::linearizable
 //! [`sloppy`]: super::sloppy
@@ -47,6 +50,9 @@ use crate::api::{
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::Partition;
 use crate::protocol::partition::context::Context;
+
+/// The digest of a key without live events.
+const EMPTY_DIGEST: u128 = 0;
 
 /// The fields of a [`Message::Read`].
 pub(crate) struct Query {
@@ -134,10 +140,11 @@ impl<P: Policy> PendingReads<P> {
             return None;
         }
         // A digest does not show which events a replica has seen, which other purposes need.
-        let is_plain = matches!(purpose, Purpose::Reply(_)) || purpose.is_round();
+        let digest_suffices = matches!(purpose, Purpose::Reply(_)) || purpose.is_round();
+        // `track` starts to record the changes of a large value, and returns whether it is one.
         let is_large = !matches!(purpose, Purpose::Retry(_)) && cx.local.track(&key);
         let mut pending = PendingRead {
-            with_knowledge: !floor.is_bottom() || !is_plain,
+            with_knowledge: !floor.is_bottom() || !digest_suffices,
             queried_digest: cx.local.live_digest(&key),
             known: is_large.then(|| Arc::new(cx.local.replica().events_of_key(&key))),
             floor,
@@ -283,11 +290,15 @@ impl<P: Policy> Coordinator<P> {
 /// Sends the local state of the key to each replica whose reply differs from it. Large values are
 /// left to anti-entropy, which sends only their changes.
 fn repair<P: Policy>(cx: &mut Context<P>, pending: &mut PendingRead<P>) {
+    let is_large = pending.known.is_some();
+    if is_large {
+        return;
+    }
     // A late reply that equals the others lacks only later writes, which are on their way.
     let mut digests = pending.replies.values();
-    let is_late = pending.purpose.is_none() && digests.len() > 1;
+    let is_late = pending.is_completed() && digests.len() > 1;
     let first = digests.next();
-    if pending.known.is_some() || (is_late && digests.all(|digest| Some(digest) == first)) {
+    if is_late && digests.all(|digest| Some(digest) == first) {
         return;
     }
     let live = cx.local.live_digest(&pending.key);
@@ -346,17 +357,19 @@ impl<P: Policy> PendingReads<P> {
 
     /// Queries the replicas again whose digest matched ours, if our value has changed since.
     ///
-    /// Such a replica may know that the value we now hold was overwritten, and a digest-only reply
-    /// does not say so. An entry with totally ordered writes (`Cell::PROVES_ITSELF`) needs no
-    /// second round: every write that the replica has seen lost to that entry, and so also to our
-    /// newer one.
+    /// For example, A and B hold only `x`. B has also seen the concurrent `y` and its removal, and C
+    /// still holds `y`. B's reply without data hides the removal, so A would return C's `y`.
+    ///
+    /// A last-writer-wins entry (`PROVES_ITSELF`) needs no second query. Every write that the replica
+    /// has seen lost to the entry that matched, and so also to our newer one. An empty key has no
+    /// such entry.
     fn requery_digest_replies(&mut self, cx: &mut Context<P>, read: u64) {
         let Some(pending) = self.get_mut(read) else {
             return;
         };
         let queried = pending.queried_digest;
-        let is_ordered = P::Cell::PROVES_ITSELF && queried != 0;
-        let replies_suffice = pending.with_knowledge || pending.purpose.is_none() || is_ordered;
+        let is_ordered = P::Cell::PROVES_ITSELF && queried != EMPTY_DIGEST;
+        let replies_suffice = pending.with_knowledge || pending.is_completed() || is_ordered;
         if replies_suffice || cx.local.live_digest(&pending.key) == queried {
             return;
         }
@@ -377,7 +390,7 @@ impl<P: Policy> PendingRead<P> {
     fn has_enough_replies(&self, cx: &Context<P>) -> bool {
         self.merged() >= self.needed
             && !self.sloppy.is_waiting()
-            && (self.purpose.is_none() || sessions::is_satisfied(cx, &self.key, &self.floor))
+            && (self.is_completed() || sessions::is_satisfied(cx, &self.key, &self.floor))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Sending a write to the other replicas: as a whole value, or as a delta if the value is large.
+//! Sending a write to the other replicas: as the key's whole value, or as its change if it is large.
 
 use crdt::causal::Dot;
 use std::sync::Arc;

@@ -83,7 +83,7 @@ impl<P: Policy> Writes<P> {
         }
         let held = cx.local.cell(key).and_then(P::write_of);
         if held.as_ref() != Some(&write) {
-            let write = NewWrite::unawaited(key.clone(), write, Timer::new(cx, None));
+            let write = NewWrite::new(key.clone(), write, Timer::new(cx, None));
             // A write at or below the horizon is dropped.
             if let Ok(issued) = self.issue(cx, &write, 1)
                 && let Some(update) = &issued.update

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The coordinator applies the write to its own map first. That gives the write an *event*: a dot
-//! that names it, and a timestamp. The other replicas join the event's delta. Once `W` replicas have
+//! that names it, and a timestamp. The other replicas join a listing of the key. Once `W` replicas have
 //! the event, including the coordinator, the client gets its reply. Every step only queues outputs.
 //! The driver sends them after it has made the changes durable.
 //!
@@ -60,6 +60,7 @@ impl<P: Policy> Coordinator<P> {
         floor: Floor,
     ) {
         match Precondition::of(cx, &write, floor) {
+            // A plain put has no precondition.
             None => self.start_write(cx, &write),
             Some(precondition) => self.query_before_write(cx, write, precondition),
         }
@@ -86,6 +87,7 @@ impl<P: Policy> Writes<P> {
             Err(error) => return cx.reply(write.request, Err(error)),
         };
         let request = Self::request_for(cx, write, &issued, needed);
+        // Only an operation that has read the key knows that a quorum already stores its state.
         let has_nothing_to_store = issued.update.is_none() && write.is_stored;
         if needed == 1 || has_nothing_to_store {
             return complete_at_once(cx, &write.key, &request, &issued);
@@ -120,7 +122,7 @@ impl<P: Policy> Partition<P> {
             let remembered = &mut self.coordinator.writes.operations;
             remembered.record_event(&self.cx, *id, *event);
         }
-        // A replica that is still catching up keeps the write, but counts in no quorum.
+        // A replica that does not serve yet counts in no quorum, so it does not reply.
         if let (Listing::Key(listing), Some(verdict)) = (listing, verdict)
             && self.lifecycle.is_ready()
             && let Some(reply) = judge_write(&mut self.cx, from, dot, listing, verdict)
@@ -139,20 +141,16 @@ pub(super) fn judge_write<P: Policy>(
     listing: &KeyListing<Bytes, P::Cell>,
     verdict: Verdict,
 ) -> Option<Message<P::Cell>> {
-    if cx.fences.bound(listing.key()) == Timestamp::default() {
-        Some(reply_by_verdict(cx, dot, verdict))
-    } else {
+    let has_fence = cx.fences.bound(listing.key()) > Timestamp::default();
+    if has_fence {
         judge_beside_fence(cx, from, dot, listing, verdict)
+    } else {
+        Some(reply_by_verdict(cx, dot, verdict))
     }
 }
 
 impl<P: Policy> Coordinator<P> {
-    /// Step 4: counts a replica's acknowledgement of `dot`.
-    ///
-    /// The replica holds `held`, which is usually `dot`. Otherwise it is a later write of this
-    /// coordinator to the same key, which has replaced `dot` there. The replica may have received that
-    /// one from other peers, who do not pass on idempotency keys. A write with such a key therefore
-    /// waits for its own acknowledgement.
+    /// Step 4: counts a replica's acknowledgement of `dot`. The replica holds the event `held`.
     pub(crate) fn handle_acknowledged(
         &mut self,
         cx: &mut Context<P>,
@@ -160,15 +158,30 @@ impl<P: Policy> Coordinator<P> {
         dot: Dot,
         held: Dot,
     ) {
-        if held == dot || !self.writes.pending.has_operation_between(dot, held) {
+        if held == dot {
+            return self.note_status(cx, from, dot, EventStatus::Held);
+        }
+        // A later write of this coordinator has replaced `dot` there, so the reply also acknowledges
+        // that write. But it may have arrived through other peers, who do not pass on idempotency
+        // keys. A write that has one therefore waits for its own acknowledgement.
+        if !self.writes.pending.has_operation_between(dot, held) {
             self.note_status(cx, from, held, EventStatus::Held);
         }
-        if held != dot {
-            self.note_status(cx, from, dot, EventStatus::Replaced);
-        }
+        self.note_status(cx, from, dot, EventStatus::Replaced);
     }
 
     /// Records the status of `dot` at a replica, and replies to the writes that this completes.
+    ///
+    /// A write is complete once `W` replicas count for it. For a plain write, those are:
+    ///
+    /// | The event at the replica | Counts |
+    /// |---|---|
+    /// | `Held` | always |
+    /// | `Replaced` or `Lost` | once `K - W + 1` replicas have held it, which makes it *ordered* |
+    ///
+    /// Every write that was complete earlier is on one of those replicas, and has not won there. So
+    /// whatever wins over an ordered event is concurrent, and may come after it. Until then, the
+    /// winner may be an earlier write, and [`contested`](super::contested) decides.
     pub(super) fn note_status(
         &mut self,
         cx: &mut Context<P>,
@@ -176,12 +189,11 @@ impl<P: Policy> Coordinator<P> {
         dot: Dot,
         status: EventStatus,
     ) {
-        // So many replicas include a member of every write quorum. A node that is leaving the
-        // replica set counts itself, but is in no write quorum.
+        // A node that is leaving the replica set counts itself, but is in no write quorum.
         let is_leaver = cx.members.has_role(Role::Leaver);
-        let intersecting = cx.config.owners_that_meet_writes() + usize::from(is_leaver);
+        let needed_for_order = cx.config.owners_that_meet_writes() + usize::from(is_leaver);
         let pending = &mut self.writes.pending;
-        let Some(completed) = pending.note_status((from, status), dot, intersecting) else {
+        let Some(completed) = pending.note_status((from, status), dot, needed_for_order) else {
             return;
         };
         let contested_key = completed.is_contested.then(|| completed.key.clone());
@@ -205,7 +217,7 @@ impl<P: Policy> Coordinator<P> {
             reply_written(cx, &completed.key, request, latest, acknowledged);
         }
         // Operations on the key may have waited for these writes.
-        self.advance(cx, &completed.key);
+        self.start_waiting_jobs(cx, &completed.key);
     }
 }
 
@@ -222,7 +234,7 @@ fn complete_at_once<P: Policy>(
         (Some(update), Some(id)) => send_to_all(cx, dot, update, &[(id, dot)]),
         (None, _) => {}
     }
-    reply_written(cx, key, request, issued.held, 1);
+    reply_written(cx, key, request, issued.latest, 1);
 }
 
 /// Replies to a completed write. `latest` is the latest timestamp of `key`.

@@ -1,7 +1,30 @@
 //! Recovery: what a node must know before it serves.
 //!
-//! [`Sources`] fetches the data. [`Returning`] and [`Entering`] have the rules for a node that has
-//! kept its data, and this file has those for a node that has lost it.
+//! A node that has lost its data ([`Partition::recover`]) serves nothing and counts in no quorum
+//! until it has taken these steps. `Lifecycle::advance` repeats the open requests in each interval.
+//!
+//! ```text
+//! recovering node                                                each peer
+//! 1. broadcast_hello   -- Hello -->
+//! 2. note_hello        <-- HelloAnswer, with the peer's view --
+//!    Lifecycle::advance takes a replica ID above all in those views, which fences the old one
+//! 3. request_missing   -- SyncRequest, without entries -->
+//! 4. note_source       <-- SyncAnswer: the peer's knowledge, now a *target* --
+//! 5. Sources           a full state transfer from one source, then the missing entries of each
+//! 6. has_caught_up     the node's knowledge includes enough targets, so it serves
+//! ```
+//!
+//! A *source* is a peer that serves. Steps 2 and 6 need [`Config::sources_needed`] of them, usually
+//! `K - W + 1`, so that every write quorum includes one. The targets thus include every
+//! acknowledged write. A write that only the lost data has acknowledged so far cannot complete on
+//! that acknowledgement: its coordinator learns of the new replica ID from a source, and discards it.
+//!
+//! Step 5 is in [`Sources`], and uses [`catch_up`](crate::protocol::partition::catch_up). A node that
+//! has kept its data starts at step 3: [`Returning`] has the rules after a restart, and [`Entering`]
+//! those for a new epoch.
+//!
+//! [`Partition::recover`]: crate::protocol::Partition::recover
+//! [`Config::sources_needed`]: crate::api::Config::sources_needed
 
 use bytes::Bytes;
 use crdt::store::Knowledge;
@@ -19,12 +42,6 @@ use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Membership;
 
 /// The progress of a node that does not serve yet.
-///
-/// A node that has lost its data first asks its peers which of its incarnations they have seen, and
-/// takes a higher number. It then requests the causal context of `K - W + 1` *sources*: other
-/// replicas that are themselves reconciled. Every write quorum contains at least one of them. The
-/// node is *reconciled* (caught up) once it has everything that these sources reported to its new
-/// incarnation.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
     /// The peers that have replied to the hello, and whether each is reconciled.
@@ -300,6 +317,8 @@ impl Recovery {
 
     /// Requests whatever is still missing: sources, the next chunk, or entries.
     pub(super) fn request_missing<P: Policy>(&mut self, cx: &mut Context<P>) {
+        // A node without data needs only the first line of the loop, and the hellos. The rest is for
+        // a node with its data (`is_whole`), which may also depend on the replicas of a former epoch.
         let is_whole = self.is_returning() || self.is_entering();
         let repeats_hello = !is_whole && !self.has_enough_hellos(cx);
         let leavers = cx.members.leavers().into_iter().filter(|_| is_whole);

@@ -45,7 +45,7 @@ pub(crate) struct Issued<C> {
     /// The change, or `None` if an existing event represents the write.
     pub(crate) update: Option<Update<C>>,
     /// The latest timestamp of the key, which is at least `timestamp`.
-    pub(crate) held: Timestamp,
+    pub(crate) latest: Timestamp,
     pub(crate) took_effect: bool,
     pub(crate) reply: Bytes,
 }
@@ -144,7 +144,8 @@ impl<C> Attempt<C> {
         objections.filter_map(|(id, it)| (*it != Objection::Doubt).then_some(*id))
     }
 
-    /// Records a reply. The first reply of a replica counts, or else one that holds the event.
+    /// Records a reply. The first reply of a replica counts. Under a policy with fences, a later one
+    /// that holds the event replaces it.
     pub(crate) fn note_status(&mut self, from: ReplicaId, status: EventStatus) {
         match self.replies.iter_mut().find(|(id, _)| *id == from) {
             None => self.replies.push((from, status)),

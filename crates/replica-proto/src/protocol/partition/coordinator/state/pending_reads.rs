@@ -254,6 +254,11 @@ impl<P: Policy> PendingRead<P> {
         self.replies.values().filter(|it| **it == live).count() + 1
     }
 
+    /// Returns whether the purpose has been carried out, so that only repairs remain.
+    pub(crate) const fn is_completed(&self) -> bool {
+        self.purpose.is_none()
+    }
+
     /// Returns the number of replicas whose states have been merged, including this node.
     pub(crate) fn merged(&self) -> usize {
         self.replies.len() + 1

@@ -18,7 +18,7 @@ use crate::protocol::partition::membership::Membership;
 ///
 /// A write completes when enough replicas hold one event of its key: its own event, or a later one
 /// of this node. A later event was issued with knowledge of the earlier one, so pipelined writes to
-/// one key keep their order. Acknowledgements of different events are never added up. A replica
+/// one key keep their order. The replicas that hold different events are never added up. One
 /// that holds the later event does not reveal what the earlier one would have lost to there.
 ///
 /// A replica at which the event has lost also counts, if the winner was not complete when the
@@ -265,7 +265,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
 
     /// Records the status of `dot` at a replica, and removes the requests that this completes.
     ///
-    /// Any `intersecting` replicas include a member of the quorum of every completed write.
+    /// The event is ordered once `intersecting` replicas hold it. Any so many include a member of the
+    /// quorum of every completed write.
     pub(crate) fn note_status(
         &mut self,
         (from, status): (ReplicaId, EventStatus),

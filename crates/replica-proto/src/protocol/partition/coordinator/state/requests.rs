@@ -11,7 +11,7 @@ use crate::api::{Floor, Level, Met, Mode, Operation, OperationId, RequestId};
 #[derive(Debug)]
 pub(crate) struct Reader<W> {
     pub(crate) request: RequestId,
-    /// The query to reply to, or `None` to return the cell.
+    /// A read-only operation to evaluate on the cell, or `None` to return the cell.
     pub(crate) query: Option<Box<W>>,
 }
 
@@ -43,8 +43,8 @@ pub(crate) struct NewWrite<W> {
 }
 
 impl<W> NewWrite<W> {
-    /// Creates a write at level `One` that no client waits for.
-    pub(crate) fn unawaited(key: Bytes, write: W, timer: Timer) -> Self {
+    /// Creates a write at level `One`, without a client's request or any option.
+    pub(crate) fn new(key: Bytes, write: W, timer: Timer) -> Self {
         Self {
             request: RequestId(0),
             operation: None,

@@ -168,7 +168,7 @@ mod tests {
                 id: ID,
                 is_retry: true,
             }),
-            ..NewWrite::unawaited(Bytes::new(), delete, Timer::new(&cx, None))
+            ..NewWrite::new(Bytes::new(), delete, Timer::new(&cx, None))
         })
     }
 
