@@ -355,8 +355,7 @@ impl fmt::Display for RequestId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::StoredCell;
-    use crate::api::{NodeId, PartitionId};
+    use crate::api::{NodeId, PartitionId, StoredCell};
     use crdt::ReplicaId;
     use crdt::causal::Dot;
     use std::sync::Arc;

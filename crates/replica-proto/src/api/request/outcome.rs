@@ -35,10 +35,10 @@ pub enum Outcome<C = StoredCell> {
     },
     /// The result of a write.
     Written {
-        /// The timestamp with which the write took effect.
+        /// The timestamp of `event`.
         timestamp: Timestamp,
-        /// The dot of the write that has `timestamp`: either this write, or the write that won over
-        /// it. `None` if there was nothing to change.
+        /// The dot of this write, or of the write that had already won over it at the coordinator.
+        /// `None` if there was nothing to change.
         event: Option<Dot>,
         /// The writes that the session's later reads must observe.
         seen: Floor,

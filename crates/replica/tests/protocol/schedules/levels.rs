@@ -329,6 +329,21 @@ fn put_through_a_lagging_coordinator_reports_whether_it_won_over_a_completed_wri
 }
 
 #[test]
+fn pipelined_put_whose_own_message_is_lost_reports_no_effect_beside_a_completed_write() {
+    let mut bench = callers(3);
+    put_when(&mut bench, B, "completed", 10);
+    bench.run(|f| f.among(&[B, C]));
+    bench.lose_all();
+
+    let older = put_when(&mut bench, A, "older", 5);
+    bench.lose_all();
+    let newer = put_when(&mut bench, A, "newer", 15);
+    bench.run(|f| f.among(&[A, C]));
+    assert!(!took_effect(&bench, older));
+    assert!(took_effect(&bench, newer));
+}
+
+#[test]
 fn a_put_is_ignored_only_for_what_a_quorum_holds() {
     let mut bench = callers(3);
     put_when(&mut bench, B, "newer", 10);

@@ -211,7 +211,9 @@ impl<P: Policy> Coordinator<P> {
     ) {
         for (request, acknowledged) in completed.requests.iter_mut().zip(completed.counts) {
             debug_assert!(acknowledged >= request.needed, "a reply needs its quorum");
-            request.took_effect &= !(request.has_no_effect_if_lost && completed.has_lost);
+            // A later event that completes a write has won over it too.
+            let has_lost = completed.has_lost || completed.dot != request.dot;
+            request.took_effect &= !(request.has_no_effect_if_lost && has_lost);
             request.timer.record_completion(cx);
             let latest = cx.local.time_of(&completed.key).max(request.timestamp);
             reply_written(cx, &completed.key, request, latest, acknowledged);

@@ -51,7 +51,8 @@ pub(crate) struct Completed<W> {
     pub(crate) requests: VecDeque<PendingWrite<W>>,
     /// The number of nodes that count for each request.
     pub(crate) counts: SmallVec<[usize; 1]>,
-    /// Whether the event has lost at any replica.
+    /// The event, and whether it has lost at any replica.
+    pub(crate) dot: Dot,
     pub(crate) has_lost: bool,
     /// Whether a replica has objected to any event of the key.
     pub(crate) is_contested: bool,
@@ -449,6 +450,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
             key,
             requests,
             counts,
+            dot,
             has_lost,
             is_contested,
         })
