@@ -169,6 +169,7 @@ impl<P: Policy> Node<P> {
         match signal {
             Signal::Mark(..) => {}
             Signal::Acknowledgement(size, _) => {
+                self.forwards.replicas.set_stalled(from, false);
                 if let Some(sample) = sample.filter(|sample| sample.bytes > 0) {
                     self.forwards
                         .replicas
@@ -361,16 +362,12 @@ impl<P: Policy> Node<P> {
         has_room.then_some(demand)
     }
 
-    /// Tells the choice of a replica how long messages up to `size` take to `owner`. A stalled
-    /// replica counts as slower than any that makes progress.
+    /// Tells the choice of a replica how long messages up to `size` take to `owner`.
     fn note_link_delay(&mut self, owner: NodeId, size: Size, now_ms: u64) {
-        let is_stalled = self.links.is_stalled(owner, now_ms);
+        let replicas = &mut self.forwards.replicas;
+        replicas.set_stalled(owner, self.links.is_stalled(owner, now_ms));
         for size in Size::ALL.into_iter().filter(|it| *it <= size) {
-            let mut delay_ms = self.links.delay_ms(owner, size, now_ms);
-            if is_stalled {
-                delay_ms = delay_ms.max(self.config.request_timeout_ms);
-            }
-            self.forwards.replicas.note_wait(owner, size, delay_ms);
+            replicas.note_wait(owner, size, self.links.delay_ms(owner, size, now_ms));
         }
     }
 }

@@ -82,7 +82,7 @@ impl Windows {
         let Some(window) = self.windows.get_mut(&id) else {
             return true;
         };
-        let is_group = window.freed * GROUPS_PER_WINDOW >= window.room.in_flight();
+        let is_group = window.freed.saturating_mul(GROUPS_PER_WINDOW) >= window.room.in_flight();
         if is_group {
             window.freed = 0;
         }
@@ -119,7 +119,7 @@ impl Windows {
         if !has_room {
             return;
         }
-        window.freed += charge.bytes;
+        window.freed = window.freed.saturating_add(charge.bytes);
         if is_success {
             // The next request may go to more distant replicas.
             let longest = Rule::new(config).at_distance(u64::MAX);

@@ -11,6 +11,9 @@ use crate::protocol::node::flow::{Charge, Rule, SLOWER, Size, WindowId, Windows}
 /// replica at once, most would arrive too late to start.
 const ALL_REPLICAS: NodeId = NodeId(0);
 
+/// The delay that a stalled replica counts as having. It exceeds every real one.
+const STALLED_MS: u64 = u32::MAX as u64;
+
 /// What a forwarding node knows about the replicas.
 #[derive(Default)]
 pub(in crate::protocol::node) struct Replicas {
@@ -18,6 +21,8 @@ pub(in crate::protocol::node) struct Replicas {
     pub(super) suspected: BTreeSet<NodeId>,
     /// The nodes that have announced their shutdown and are still reachable.
     pub(super) leaving: BTreeSet<NodeId>,
+    /// The nodes that have acknowledged nothing for a span. They count as slower than any other.
+    stalled: BTreeSet<NodeId>,
     /// How long each replica's latest reply or acknowledgement took.
     ///
     /// Time alone does not clear a long delay, because a write that tried the replica again could
@@ -82,6 +87,14 @@ impl Replicas {
         self.delays_ms.get(&(node, size)).copied().unwrap_or(0)
     }
 
+    pub(in crate::protocol::node) fn set_stalled(&mut self, node: NodeId, is_stalled: bool) {
+        if is_stalled {
+            self.stalled.insert(node);
+        } else {
+            self.stalled.remove(&node);
+        }
+    }
+
     /// Records that messages of `size` to `node` take at least `delay_ms`.
     pub(in crate::protocol::node) fn note_wait(&mut self, node: NodeId, size: Size, delay_ms: u64) {
         if delay_ms > self.latest_delay_ms(node, size) {
@@ -126,6 +139,7 @@ impl Replicas {
             self.delays_ms.remove(&(node, size));
         }
         self.reports.remove(&node);
+        self.stalled.remove(&node);
     }
 
     /// Returns whether a further request fits into `window`. An urgent one needs no room in the shared
@@ -186,6 +200,9 @@ impl Replicas {
 
     /// Returns how long a request of `size` would probably take at `node`.
     fn delay_ms(&self, node: NodeId, size: Size, now_ms: u64) -> u64 {
+        if self.stalled.contains(&node) {
+            return STALLED_MS;
+        }
         let oldest = self
             .asked
             .range((node, 0, 0)..=(node, u64::MAX, u64::MAX))
