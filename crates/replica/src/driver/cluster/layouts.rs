@@ -19,7 +19,7 @@ use replica_proto::internal::{
     Reports, Seat, SeatReport, SeatReports, SeatState, StandInInternals as _,
 };
 use replica_proto::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, PlanError, Stage};
-use replica_proto::protocol::Partition;
+use replica_proto::protocol::{Partition, State};
 
 impl<P: Policy> Cluster<P> {
     /// Returns the current nodes, and the replicas and quorums of each partition.
@@ -211,9 +211,7 @@ impl<P: Policy> Engine<P> {
     /// Requests the next chunk for a node's new partitions, if the rate limit allows it.
     fn copy(&self, topology: &mut Topology, machine: &Machine<P>, layout: &Layout) {
         let mut shards = machine.shards();
-        shards.retain(|shard| {
-            shard.see(Partition::state) == Some(replica_proto::protocol::State::Copying)
-        });
+        shards.retain(|shard| shard.see(Partition::state) == Some(State::Copying));
         let now = self.now();
         let pace = topology.paces.entry(machine.id).or_default();
         pace.follow(!shards.is_empty(), layout.copy_bytes_per_second(), now);

@@ -192,7 +192,13 @@ impl<P: Policy> Engine<P> {
 
     /// Tells every node which other nodes it can reach.
     fn announce(&self, topology: &mut Topology) {
-        let now_ms = self.now().elapsed_ms;
+        let now = self.now();
+        let now_ms = now.elapsed_ms;
+        // A node that copies may have a source again, so it checks at the next tick.
+        let rate = self.layout().copy_bytes_per_second();
+        for pace in topology.paces.values_mut() {
+            pace.follow(false, rate, now);
+        }
         for machine in self.machines() {
             if machine.is_up()
                 && machine

@@ -213,7 +213,9 @@ impl Scenario {
             self.seed
         );
         assert_eq!(answers[0].is_ok(), answers[1].is_ok(), "{context}");
-        if answers[0].is_err() {
+        if let Err(error) = &answers[0] {
+            // The nodes are told of each fault, so they fail before a write has any effect.
+            assert!(!error.may_take_effect(), "{context}");
             assert!(fault.is_some(), "{context}");
             self.failures += 1;
         } else if !request.command.is_write() {
