@@ -84,16 +84,12 @@ impl Relocations {
 
 impl Changes {
     fn compare(&mut self, view: &Value, old: &Value, new: &Value) {
-        let old_key = key(old);
-        if old_key.is_some() && new.is_object() && old_key != key(new) {
+        if key(old).is_some() && new.is_object() && key(old) != key(new) {
             // The comparison below decides on the records in it that have keys of their own.
             let mut replaced = Self::default();
-            replaced.remove(view, old, None);
-            let own = Mark::Field(old_key, String::new());
-            let parts = replaced.removed.into_iter();
-            self.displaced
-                .extend(parts.filter(|(_, marks)| marks.contains(&own)));
-            self.add(new, None);
+            replaced.remove(view, &without_inner_records(old), None);
+            self.displaced.append(&mut replaced.removed);
+            self.add(&without_inner_records(new), None);
         }
         match (view, old, new) {
             _ if old == new => {}
@@ -178,6 +174,19 @@ impl Record {
             json: plain.to_string(),
             omitted: omitted.map(|(name, _)| name.clone()),
         }
+    }
+}
+
+/// Returns `value` with `null` in place of each object in it that has a key.
+fn without_inner_records(value: &Value) -> Value {
+    let part = |part: &Value| match key(part) {
+        Some(_) => Value::Null,
+        None => without_inner_records(part),
+    };
+    match value {
+        Value::Array(items) => items.iter().map(part).collect(),
+        Value::Object(fields) => fields.iter().map(|(name, it)| (name, part(it))).collect(),
+        _ => value.clone(),
     }
 }
 

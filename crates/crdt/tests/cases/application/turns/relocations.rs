@@ -220,7 +220,7 @@ fn new_id_of_a_record_does_not_move_the_records_in_it() {
     }
 
     let folder =
-        |id: u8| json!({"a": {"id": id, "items": [{"id": 7, "title": "t", "notes": "n"}]}});
+        |id: u8| json!({"a": {"id": id, "items": [{"id": 1, "title": "t", "notes": "n"}]}});
     let mut doc = Doc::<RecordJson>::new().unwrap();
     doc.fill_template(&folder(1)).unwrap();
     doc.change_plain(|all: &mut BTreeMap<String, Folder>| all.get_mut("a").unwrap().id = 2)
