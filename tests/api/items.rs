@@ -36,7 +36,9 @@ pub(crate) fn remove_internal(docs: &mut Value) {
     let modules: Vec<Value> = modules.map(|item| item["id"].clone()).collect();
     let index = docs["index"].as_object_mut().expect("an index");
     index.retain(|_, item| {
-        !is_hidden(item) || item["inner"]["use"].is_object() || modules.contains(&item["id"])
+        let re_export = &item["inner"]["use"];
+        let is_re_export = re_export.is_object() && re_export["name"] != "derived";
+        !is_hidden(item) || is_re_export || modules.contains(&item["id"])
     });
 }
 

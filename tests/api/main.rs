@@ -124,6 +124,8 @@ fn promises(listing: &str) -> BTreeSet<&str> {
 /// may be private and may change.
 fn without_paths(line: &str) -> String {
     let is_in_path = |c: char| c.is_alphanumeric() || "_:".contains(c);
+    // `public-api` prints no `=` after the name of an associated type: `Enum<Fieldsa::b::T>`.
+    let line = line.replace("<Fields", "<Fields ");
     let shortened = line.split_inclusive(|c| !is_in_path(c)).map(|mut path| {
         while let Some((module, rest)) = path.split_once("::")
             && module.starts_with(char::is_lowercase)

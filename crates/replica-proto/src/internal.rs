@@ -30,6 +30,7 @@ macro_rules! expose {
             $(fn $method($($argument: $kind),*) $(-> $result)?;)*
         }
 
+        #[doc(hidden)]
         impl$(<$policy: Policy>)? $name$(<$policy>)? for $type {
             $(#[inline] fn $method($($argument: $kind),*) $(-> $result)? {
                 Self::$method($($argument),*)

@@ -2,7 +2,7 @@
 //!
 //! The protocol is a pure state machine: it performs no I/O, starts no threads, reads no clock and
 //! draws no entropy. The code that runs the protocol is called the *driver*.
-//! `Cluster` and the crate `replica-runtime` are ready-made drivers. A driver:
+//! `replica::Cluster` and the crate `replica-runtime` are ready-made drivers. A driver:
 //!
 //! - passes in the current time with the inputs;
 //! - knows the peers' addresses and delivers messages, which may be lost;
@@ -52,14 +52,14 @@
 //! | Task | API |
 //! |---|---|
 //! | Drive a node with your own network and clock | [`Node`], [`Partition`], [`Output`], [`Ready`], [`Now`] |
-//! | Serialise messages | [`Envelope`] and [`Message`] support serde; `codec` selects a format |
+//! | Serialise messages | [`Envelope`] and [`Message`] support serde; `replica::driver::codec` selects a format |
 //! | Send large values without copying them | [`visit_values`] |
 //! | Keep state across restarts | [`storage`](crate::storage), [`Partition::restore`] |
 //! | Recover a node that lost its data | [`Partition::recover`] |
 //! | Add or remove nodes while the cluster serves | [`Node::open`], [`layout`](crate::layout) |
 //! | Watch keys for changes | [`Partition::watch_changes`] |
 //! | Inspect a node, or compare two nodes | [`Status`], [`Counters`], [`checksum()`] |
-//! | Detect failed peers | `liveness` |
+//! | Detect failed peers | `replica::driver::liveness` |
 
 mod checksum;
 pub(crate) mod clock;
