@@ -1,6 +1,6 @@
 //! A server and a device: `cargo run -p crdt-client --example groceries`.
 
-use crdt::{Counter, Crdt, Text, Unknown};
+use crdt::{Crdt, ResettableCounter, Text, Unknown};
 use crdt_client::Client;
 use replica_runtime::sync::{Access, AccessRequest};
 use replica_runtime::{Documents, Node};
@@ -8,7 +8,7 @@ use replica_runtime::{Documents, Node};
 #[derive(Crdt)]
 struct Note {
     body: Text,
-    likes: Counter,
+    likes: ResettableCounter,
     rest: Unknown,
 }
 

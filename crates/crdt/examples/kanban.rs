@@ -4,7 +4,7 @@
 
 #![expect(clippy::disallowed_macros, reason = "an example prints its results")]
 
-use crdt::{AddWinsSet, Counter, Crdt, Doc, RecordList, Register, Text, Unknown};
+use crdt::{AddWinsSet, Crdt, Doc, RecordList, Register, ResettableCounter, Text, Unknown};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -19,7 +19,7 @@ struct Board {
 struct Card {
     title: Register<String>,
     tags: AddWinsSet<String>,
-    votes: Counter,
+    votes: ResettableCounter,
     description: Text,
     rest: Unknown,
 }

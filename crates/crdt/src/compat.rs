@@ -18,7 +18,7 @@ pub use crate::codec::InvalidBytes;
 pub use crate::codec::{
     EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
 };
-pub use crate::counter::{CounterOverflow, GCounter, ResettableCounter, RunningTotalCounter};
+pub use crate::counter::{CounterOverflow, GCounter, RunningTotalCounter};
 pub use crate::delta::{
     Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received,
 };

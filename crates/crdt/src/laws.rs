@@ -53,17 +53,7 @@
 //! assert_eq!(violation.law, "an operation survives a join with the previous state");
 //! ```
 //!
-//! To fuzz, run `cargo fuzz init --target laws`, and add the dependency line to `fuzz/Cargo.toml`.
-//! Put this in `fuzz/fuzz_targets/laws.rs`, and run
-//! `cargo fuzz run laws -s none -- -len_control=0 -max_len=128`. Without a sanitizer, stable Rust
-//! is enough. The other flags allow long scripts from the start.
-//!
-//! ```text
-//! #![no_main]
-//! libfuzzer_sys::fuzz_target!(|s: crdt::laws::Script| app::harness().check_script(&s).unwrap());
-//! ```
-//!
-//! `docs/library/laws.md` in the repository covers specifications, encodings and your own
+//! `docs/library/laws.md` in the repository covers fuzzing, specifications, encodings and your own
 //! generators.
 
 mod action;

@@ -80,7 +80,7 @@
 //! | a record | a struct with `#[derive(Crdt)]` | each field merges separately | [`document`] |
 //! | a plain value | [`Register`] | one write wins | [`register`] |
 //! | a value whose conflicts the user resolves | [`MvCell`] | all writes are kept | [`register`] |
-//! | a count | [`counter::ResettableCounter`] | all add up | [`counter`] |
+//! | a count | [`ResettableCounter`] | all add up | [`counter`] |
 //! | a boolean | [`EnableWinsFlag`] | an enable wins over a disable | [`flag`] |
 //! | editable text | [`Text`] | all apply, and do not interleave | [`sequence`] |
 //! | ordered items | [`RecordList`] | a remove wins; moves never duplicate an item | [`sequence`] |
@@ -212,7 +212,7 @@ pub use self::{
         Causal, CausalContext, CausalReplica, Crdt, Dot, Edit, ObjectId, ReplicaId, VersionVector,
     },
     clock::{HybridClock, LamportClock, Timestamp},
-    counter::{Counter, PnCounter},
+    counter::{Counter, PnCounter, ResettableCounter},
     document::Optional,
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,

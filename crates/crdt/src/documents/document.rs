@@ -5,13 +5,13 @@
 //! features `derive`, `getrandom` and `json`:
 //!
 //! ```
-//! use crdt::{AddWinsSet, Counter, Crdt, Doc, Register};
+//! use crdt::{AddWinsSet, Crdt, Doc, Register, ResettableCounter};
 //!
 //! #[derive(Crdt)]
 //! struct Trip {
 //!     title: Register<String>,
 //!     packing: AddWinsSet<String>,
-//!     votes: Counter,
+//!     votes: ResettableCounter,
 //! }
 //!
 //! fn main() -> Result<(), crdt::document::DocumentError> {
@@ -55,7 +55,7 @@
 //! |---|---|---|
 //! | a plain value | [`Register`](crate::Register) | one write wins |
 //! | a value whose conflicts the user resolves | [`MvCell`](crate::MvCell) | all writes are kept |
-//! | a count | [`Counter`](crate::Counter) | all add up |
+//! | a count | [`ResettableCounter`](crate::ResettableCounter) | all add up |
 //! | editable text | [`Text`](crate::Text) | all apply |
 //! | text with formats | `RichText` | all apply; of two values for one format, one wins |
 //! | folders or an outline | [`Tree`](crate::Tree) | moves never duplicate a node or form a cycle |
