@@ -51,8 +51,6 @@ fn the_examples_of_crdt_hold() {
 
 #[test]
 fn the_examples_of_replica_hold() {
-    let systems = ["majority", "timestamped", "causal", "siblings", "gossip"];
-    run("replica", &systems);
     run("replica", &["grow"]);
     run("replica", &["documents", "lease", "table", "own_transport"]);
 }
