@@ -112,8 +112,8 @@ pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), StorageError> + 'a;
 /// policy is weaker than S2, a node that did not shut down cleanly must therefore be
 /// [recovered](crate::protocol::Partition::recover) like a node that has lost its data.
 ///
-/// [`Partition::restore`](crate::protocol::Partition::restore) rejects the storage if it detects a violation
-/// of S1. It cannot detect a violation of S3.
+/// [`Partition::restore`](crate::protocol::Partition::restore) rejects the storage if it detects a
+/// violation of S1. It cannot detect a violation of S3.
 #[doc(alias = "storage backend")]
 pub trait Storage: Send + fmt::Debug {
     /// Applies all changes of `batch` atomically and makes them durable.

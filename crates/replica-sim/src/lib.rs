@@ -1,5 +1,5 @@
-//! The test tools of the crate `replica`: a deterministic simulator, consistency checkers, and tests
-//! for storage backends.
+//! The test tools of the crate `replica`: a deterministic simulator, consistency checkers, and
+//! tests for storage backends.
 //!
 //! Depend on `replica`, which re-exports them as `replica::sim`, `replica::check` and in
 //! `replica::storage`. Each has a Cargo feature.

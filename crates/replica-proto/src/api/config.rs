@@ -35,8 +35,8 @@ pub enum ClockKind {
     /// nothing.
     ///
     /// Tombstones are kept forever unless you set a garbage-collection watermark with
-    /// [`Partition::handle_horizon`](crate::protocol::Partition::handle_horizon). Writes at or below the
-    /// watermark are rejected.
+    /// [`Partition::handle_horizon`](crate::protocol::Partition::handle_horizon). Writes at or
+    /// below the watermark are rejected.
     Caller,
 }
 
@@ -58,8 +58,8 @@ pub struct Config {
     /// The number of partitions (shards) of the key space, `P`.
     #[doc(alias = "shards")]
     pub partitions: u32,
-    /// The partition that a [`Partition`](crate::protocol::Partition) state machine with this configuration
-    /// stores.
+    /// The partition that a [`Partition`](crate::protocol::Partition) state machine with this
+    /// configuration stores.
     pub partition: PartitionId,
     /// Enables gossip replication instead of quorum replication.
     ///
@@ -86,8 +86,8 @@ pub struct Config {
     /// one value fits in `max_cell_bytes`. If `max_value_bytes` is set above its default, the
     /// runtime leaves it unchanged, and a key can grow to the larger of the two limits.
     ///
-    /// The default [weight](crate::api::CausalWrite::weight) of a causal value is its encoded size, and
-    /// at least 32 bytes for each range of dots.
+    /// The default [weight](crate::api::CausalWrite::weight) of a causal value is its encoded size,
+    /// and at least 32 bytes for each range of dots.
     ///
     /// Replicas that cannot reach each other may each grow a key to this limit, and a key's merged
     /// state is sent in one message. The transport must therefore accept messages of

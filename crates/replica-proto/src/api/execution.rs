@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::Level;
 
-/// What the coordinator of a [`Command::Execute`](crate::api::Command::Execute) must know about the key
-/// before it executes the operation.
+/// What the coordinator of a [`Command::Execute`](crate::api::Command::Execute) must know about the
+/// key before it executes the operation.
 ///
 /// | Mode | The operation sees | Rounds at `Quorum` |
 /// |---|---|---|
@@ -38,9 +38,9 @@ pub enum Mode {
     AfterRead,
     /// Reads and writes the key in one linearizable step, without a leader.
     ///
-    /// This mode requires a policy that [offers it](crate::api::Policy::OFFERS_ATOMIC), in a store that
-    /// offers [`Level::Linearizable`]. It needs a write quorum at every level, and all replicas at
-    /// level `All`. At level `Linearizable`, every operation that may write is atomic.
+    /// This mode requires a policy that [offers it](crate::api::Policy::OFFERS_ATOMIC), in a store
+    /// that offers [`Level::Linearizable`]. It needs a write quorum at every level, and all
+    /// replicas at level `All`. At level `Linearizable`, every operation that may write is atomic.
     ///
     /// Two atomic operations on one key never see the same version of it. An atomic operation may
     /// overwrite a write at level `One` without having seen that write.

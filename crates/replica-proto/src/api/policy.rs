@@ -26,9 +26,9 @@ pub type StoredCell = LwwCell<Bytes>;
 /// of one that keeps concurrent writes.
 ///
 /// A panic while a write or a query executes fails that request with
-/// [`RequestError::Panicked`](crate::api::RequestError::Panicked). The cell's join and the methods that
-/// only inspect a cell, such as [`weight`](Self::weight) and [`time_of`](Self::time_of), must not
-/// panic, because replication depends on them.
+/// [`RequestError::Panicked`](crate::api::RequestError::Panicked). The cell's join and the methods
+/// that only inspect a cell, such as [`weight`](Self::weight) and [`time_of`](Self::time_of), must
+/// not panic, because replication depends on them.
 #[doc(alias = "conflict resolution")]
 #[expect(unused_variables, reason = "the default methods name their arguments")]
 pub trait Policy: Debug + Send + Sync + 'static {
@@ -51,8 +51,8 @@ pub trait Policy: Debug + Send + Sync + 'static {
     ///
     /// A last-writer-wins policy that sets this constant may *amend* an entry, for example to
     /// change its deadline. To amend is to replace the entry with one that has the same
-    /// [timestamp](Self::time_of). An operation in [`Mode::AfterRead`](crate::api::Mode::AfterRead) may
-    /// do so, and so may [`expire`](Self::expire). Because an entry can change without a new
+    /// [timestamp](Self::time_of). An operation in [`Mode::AfterRead`](crate::api::Mode::AfterRead)
+    /// may do so, and so may [`expire`](Self::expire). Because an entry can change without a new
     /// timestamp, replicas keep a tombstone until all of them have seen it.
     const EXPIRES: bool = false;
 
@@ -195,8 +195,8 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// which they are encoded.
     ///
     /// Transports use this to send large values without copying them (see
-    /// [`visit_values`](crate::protocol::visit_values)). A value that is not passed to `map` is copied. The
-    /// default implementation passes no values to `map`.
+    /// [`visit_values`](crate::protocol::visit_values)). A value that is not passed to `map` is
+    /// copied. The default implementation passes no values to `map`.
     #[must_use]
     fn map_values(cell: Self::Cell, map: &mut dyn FnMut(Bytes) -> Bytes) -> Self::Cell {
         cell

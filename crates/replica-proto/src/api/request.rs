@@ -80,8 +80,8 @@ pub enum Level {
     /// the key. A write also needs `W` reachable nodes in total, which need not all be replicas.
     ///
     /// A write is acknowledged once `W` nodes hold it or a newer write. If too few replicas reply,
-    /// other nodes [stand in](crate::protocol::StandIn) for them. A stand-in keeps the write in memory and
-    /// hands it to the missing replicas when they return.
+    /// other nodes [stand in](crate::protocol::StandIn) for them. A stand-in keeps the write in
+    /// memory and hands it to the missing replicas when they return.
     ///
     /// A read returns the newest value among the reachable replicas, and among the stand-ins if a
     /// replica is unreachable or late. It does not fail because of a missing quorum, so it can miss
@@ -91,9 +91,9 @@ pub enum Level {
     /// replicas, a read at `Quorum` can therefore miss that write, although it was acknowledged at
     /// `Sloppy`.
     ///
-    /// This level requires [`ClockKind::Caller`](crate::api::ClockKind::Caller). The timestamp makes
-    /// each write idempotent, so the request must not have an idempotency key. In a cluster of
-    /// several processes, upgrade every node from 0.1.0 before you use this level.
+    /// This level requires [`ClockKind::Caller`](crate::api::ClockKind::Caller). The timestamp
+    /// makes each write idempotent, so the request must not have an idempotency key. In a cluster
+    /// of several processes, upgrade every node from 0.1.0 before you use this level.
     #[doc(alias = "sloppy quorum", alias = "hinted handoff")]
     Sloppy,
 }
@@ -233,8 +233,8 @@ pub struct Request<W = LwwWrite> {
     /// The session's causal dependencies. Empty for a request outside a session.
     pub floor: Floor,
     /// The timeout of this request in milliseconds.
-    /// [`Config::request_timeout_ms`](crate::api::Config::request_timeout_ms) is both the default and
-    /// the maximum.
+    /// [`Config::request_timeout_ms`](crate::api::Config::request_timeout_ms) is both the default
+    /// and the maximum.
     pub timeout_ms: Option<u64>,
     /// The idempotency key, which makes a write execute at most once across retries. Reads do not
     /// need one.
@@ -284,8 +284,9 @@ impl<W> Request<W> {
     ///   did not reply may have executed the write.
     ///
     /// If the write was acknowledged at `Quorum`, at least one of any `R` replicas has a record of
-    /// it, provided that fewer than [`Config::operation_memory`](crate::api::Config::operation_memory)
-    /// writes with idempotency keys have followed it.
+    /// it, provided that fewer than
+    /// [`Config::operation_memory`](crate::api::Config::operation_memory) writes with idempotency
+    /// keys have followed it.
     ///
     /// An error from a retry describes only that retry, not earlier attempts. If a first attempt
     /// fails with an error that guarantees that nothing was changed, it does not count as an

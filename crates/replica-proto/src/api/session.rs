@@ -172,8 +172,8 @@ impl Token {
     /// - Every replica has the writes, as reported by [`Outcome::stable`] or
     ///   [`Status::stable`](crate::protocol::Status::stable).
     /// - The writes are permanently lost, as reported by
-    ///   [`RequestError::SessionLost`](crate::api::RequestError::SessionLost), and the session should
-    ///   continue without them.
+    ///   [`RequestError::SessionLost`](crate::api::RequestError::SessionLost), and the session
+    ///   should continue without them.
     ///
     /// Pruning any other writes weakens the session guarantees: a later read may return older data
     /// than the session has already seen.

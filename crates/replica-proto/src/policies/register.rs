@@ -24,8 +24,9 @@ pub use write::RegisterWrite;
 
 /// The last-writer-wins policy with expiry, compare-and-set and atomic increments.
 ///
-/// `Register` is a superset of [`Lww`](crate::api::Lww). Plain puts and deletes behave the same and have
-/// the same postcard encoding, so a store can change from `Lww` to `Register` without a migration.
+/// `Register` is a superset of [`Lww`](crate::api::Lww). Plain puts and deletes behave the same and
+/// have the same postcard encoding, so a store can change from `Lww` to `Register` without a
+/// migration.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
@@ -49,9 +50,9 @@ pub use write::RegisterWrite;
 /// clock, and every node compares the deadline with its own clock. If clocks differ by `d`, a key
 /// can expire up to `d` early or late, and two nodes can disagree for that long on whether it
 /// exists. An extension within `d` plus one round trip of the deadline can be acknowledged and
-/// still lose to the expiry, unless it runs in [`Mode::Atomic`](crate::api::Mode::Atomic). Skew never
-/// makes expiry remove a put with a higher timestamp. A lock with a time to live is exclusive only
-/// until `d` before its deadline.
+/// still lose to the expiry, unless it runs in [`Mode::Atomic`](crate::api::Mode::Atomic). Skew
+/// never makes expiry remove a put with a higher timestamp. A lock with a time to live is exclusive
+/// only until `d` before its deadline.
 ///
 /// **Cost.** A key holds one entry. Every write, including a deadline change, sends the whole value
 /// to the replicas. [`RegisterWrite::mode`] determines the number of round trips.

@@ -40,7 +40,8 @@ const KNOWN: &[u8] = b"layout";
 /// to confirm the stored one. Only a sole replica acts on that, so other layouts have no marker.
 const UNCONFIRMED: &[u8] = b"layout unconfirmed";
 
-/// The content of a [`NodeMessage::Layout`](crate::protocol::NodeMessage::Layout). Drivers only carry it.
+/// The content of a [`NodeMessage::Layout`](crate::protocol::NodeMessage::Layout). Drivers only
+/// carry it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayoutMessage(Content);
 

@@ -206,8 +206,8 @@ pub enum Message<C = StoredCell> {
         /// were never generated.
         closed: Arc<Closed>,
     },
-    /// A message to or from a stand-in. Only requests at [`Level::Sloppy`](crate::api::Level::Sloppy)
-    /// cause these messages.
+    /// A message to or from a stand-in. Only requests at
+    /// [`Level::Sloppy`](crate::api::Level::Sloppy) cause these messages.
     Hint(HintMessage<C>),
     /// Replicates a write to a large value by sending only the changes, not the whole value.
     ///

@@ -200,7 +200,8 @@ impl<P: Policy> Node<P> {
     /// arrived in time.
     ///
     /// The number excludes retransmitted messages between the replicas of a partition, which each
-    /// partition counts in [`Counters::messages_sent_again`](crate::protocol::Counters::messages_sent_again).
+    /// partition counts in
+    /// [`Counters::messages_sent_again`](crate::protocol::Counters::messages_sent_again).
     pub const fn forwards_sent_again(&self) -> u64 {
         self.forwards.sent_again()
     }

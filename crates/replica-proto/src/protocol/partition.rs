@@ -319,9 +319,9 @@ impl<P: Policy> Partition<P> {
     ///
     /// Until this call, the partition sends and stores only data that version 0.1.0 can read,
     /// unless a client uses [`Level::Sloppy`](crate::api::Level::Sloppy). Afterwards the partition
-    /// accepts [`Command::Execute`](crate::api::Command::Execute), and replicates and stores changes to
-    /// large values as deltas. The setting is durable, and version 0.1.0 cannot open the storage
-    /// again.
+    /// accepts [`Command::Execute`](crate::api::Command::Execute), and replicates and stores
+    /// changes to large values as deltas. The setting is durable, and version 0.1.0 cannot open the
+    /// storage again.
     ///
     /// A driver whose nodes have never run version 0.1.0 calls this method at every start.
     #[doc(alias = "rolling upgrade")]

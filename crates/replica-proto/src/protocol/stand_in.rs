@@ -22,8 +22,8 @@ const MAX_BYTES: usize = 256 << 20;
 /// those replicas return. See [`Level::Sloppy`](crate::api::Level::Sloppy).
 ///
 /// [`Node`](crate::protocol::Node) and `Cluster` include a stand-in. A driver that runs
-/// [`Partition`](crate::protocol::Partition)s directly gives each node one `StandIn`, and passes it the
-/// messages for partitions that the node does not replicate.
+/// [`Partition`](crate::protocol::Partition)s directly gives each node one `StandIn`, and passes it
+/// the messages for partitions that the node does not replicate.
 ///
 /// A stand-in keeps one *hint* per key: the delta of the newest write that it was given. It
 /// generates no dots, and drops a hint only when every replica has confirmed it or a newer write

@@ -67,8 +67,8 @@ impl<M: Machine> Inbox<M> {
         }
     }
 
-    /// Updates `gate` by the requests that wait here or for room in a keyspace. `unseen` of them are
-    /// among the arrivals, and `has_clients` says that a client waits for a keyspace.
+    /// Updates `gate` by the requests that wait here or for room in a keyspace. `unseen` of them
+    /// are among the arrivals, and `has_clients` says that a client waits for a keyspace.
     pub(super) fn check_overload(
         &mut self,
         gate: &Gate,

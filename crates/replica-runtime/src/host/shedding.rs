@@ -2,8 +2,8 @@
 //!
 //! The protocol refuses a request that has waited too long. That takes CPU time too, so a node that
 //! refuses many limits its queue instead. Rejections do not prove that the overload lasts, because
-//! clients that retry at once keep a short queue full too. The limit therefore grows until all calls
-//! fit, or until the protocol refuses requests again.
+//! clients that retry at once keep a short queue full too. The limit therefore grows until all
+//! calls fit, or until the protocol refuses requests again.
 
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
@@ -215,9 +215,9 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 
-    /// Returns how many of `offered` new calls a node admits after each step: the milliseconds since
-    /// the start, the requests that wait for room, and whether some have waited in vain. The node
-    /// starts two requests per millisecond.
+    /// Returns how many of `offered` new calls a node admits after each step: the milliseconds
+    /// since the start, the requests that wait for room, and whether some have waited in vain. The
+    /// node starts two requests per millisecond.
     fn admitted<const N: usize>(offered: usize, steps: [(u64, usize, bool); N]) -> [usize; N] {
         let start = Instant::now();
         let gate = Gate::default();

@@ -30,8 +30,9 @@ pub struct Capacity {
     pub node_bytes_per_second: u64,
     /// A link or a node drops new messages while more than this many bytes wait for it.
     pub queue_bytes: u64,
-    /// Whether a node [hears of a message that arrives slowly](replica_proto::protocol::Node::handle_receiving), as
-    /// it does over TCP. The default is `true`.
+    /// Whether a node [hears of a message that arrives
+    /// slowly](replica_proto::protocol::Node::handle_receiving), as it does over TCP. The default
+    /// is `true`.
     pub reports_progress: bool,
 }
 

@@ -11,8 +11,8 @@ use super::swarm::{Faults, draw};
 use super::system::System;
 
 /// A feature to simulate, which selects the client workload and the guarantees to check. Each
-/// feature needs [upgraded](replica_proto::protocol::Node::handle_upgraded) nodes: nodes that have been told that no
-/// node runs version 0.1.0.
+/// feature needs [upgraded](replica_proto::protocol::Node::handle_upgraded) nodes: nodes that have
+/// been told that no node runs version 0.1.0.
 ///
 /// Runs inject the same kinds of fault as [`run_seed`](super::run_seed). They have three or five
 /// replicas of each key, and nodes that forward requests. In a third of the runs, the nodes are

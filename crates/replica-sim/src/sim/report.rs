@@ -178,8 +178,8 @@ pub struct Course {
     pub layouts: LayoutChanges,
     /// Number of writes and acknowledgements that were added to an earlier message instead of being
     /// sent on their own. Nodes batch in all [`Shipped`](super::Shipped) runs. In other runs they
-    /// batch only if they are [upgraded](replica_proto::protocol::Node::handle_upgraded) and the seed is at least
-    /// 1,000,000.
+    /// batch only if they are [upgraded](replica_proto::protocol::Node::handle_upgraded) and the
+    /// seed is at least 1,000,000.
     pub batched: u64,
     /// The count of each of the `DOCUMENT_PATHS`.
     pub(super) documents: [u64; DOCUMENT_PATHS.len()],

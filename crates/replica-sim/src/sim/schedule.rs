@@ -201,15 +201,16 @@ pub enum Step {
         /// The duration, in virtual milliseconds.
         ms: u64,
     },
-    /// The node learns that [all nodes are upgraded](replica_proto::protocol::Node::handle_upgraded). It forgets that
-    /// if it loses its disk. Skipped if the node is down or paused.
+    /// The node learns that [all nodes are
+    /// upgraded](replica_proto::protocol::Node::handle_upgraded). It forgets that if it loses its
+    /// disk. Skipped if the node is down or paused.
     Upgrade(NodeId),
     /// Every node learns that all nodes are upgraded, now and whenever it starts.
     UpgradeAll,
     /// A new machine starts without data, and forwards requests until a plan gives it partitions.
     ///
-    /// The simulator skips this step unless the nodes manage a [layout](replica_proto::layout). The same
-    /// holds for `Destroy`, `Plan`, `Apply` and `FailAdoption`.
+    /// The simulator skips this step unless the nodes manage a [layout](replica_proto::layout). The
+    /// same holds for `Destroy`, `Plan`, `Apply` and `FailAdoption`.
     Boot(NodeId),
     /// The machine of a current or former cluster member stops permanently. Skipped if the cluster
     /// could not remove the node afterwards, for example because too few replicas would remain.
@@ -294,8 +295,9 @@ pub struct Schedule {
     /// depending on the seed. In the sibling store, the simulator then also checks the values that
     /// reads return. In the timestamped store, it also raises garbage-collection watermarks.
     pub mixes: bool,
-    /// Whether the cluster's [layout](replica_proto::layout) (its nodes, replicas and quorums) can change
-    /// during the run. If so, the configuration in the field `node` gives only the initial layout.
+    /// Whether the cluster's [layout](replica_proto::layout) (its nodes, replicas and quorums) can
+    /// change during the run. If so, the configuration in the field `node` gives only the initial
+    /// layout.
     pub layouts: bool,
     /// Whether the nodes run as in [`Simulation::shipped`](super::Simulation::shipped).
     pub shipped: bool,

@@ -238,8 +238,8 @@ impl CausalSession {
         self.session.token_mut().prune(partition, events);
     }
 
-    /// Runs a command in this session. The token's size is checked first, so that a command that has
-    /// succeeded is never reported as failed.
+    /// Runs a command in this session. The token's size is checked first, so that a command that
+    /// has succeeded is never reported as failed.
     fn execute(&mut self, node: &NodeHandle, command: Command) -> Result<Outcome, SessionError> {
         if self.session.check_size().is_err() {
             node.prune(self.session.token_mut());

@@ -57,7 +57,8 @@ pub enum RequestError {
         owners: usize,
     },
     /// The write has an idempotency key, but the store does not support them: it is in gossip mode,
-    /// or [`Config::operation_memory`](crate::api::Config::operation_memory) is 0. Nothing was changed.
+    /// or [`Config::operation_memory`](crate::api::Config::operation_memory) is 0. Nothing was
+    /// changed.
     #[error(
         "this store does not support idempotency keys: it uses gossip, or `operation_memory` is 0"
     )]
@@ -109,7 +110,8 @@ pub enum RequestError {
     Overloaded {
         /// The number of requests in flight.
         pending: usize,
-        /// [`Config::max_pending`](crate::api::Config::max_pending), or the limit of a driver's queue.
+        /// [`Config::max_pending`](crate::api::Config::max_pending), or the limit of a driver's
+        /// queue.
         limit: usize,
     },
     /// The write would need a timestamp that is further ahead of this node's wall clock than the
@@ -329,8 +331,8 @@ pub enum RequestError {
         bound_ms: u64,
     },
     /// The write would grow the key's state beyond
-    /// [`Config::max_cell_bytes`](crate::api::Config::max_cell_bytes), because siblings have accumulated
-    /// or a CRDT value has grown. Nothing was changed.
+    /// [`Config::max_cell_bytes`](crate::api::Config::max_cell_bytes), because siblings have
+    /// accumulated or a CRDT value has grown. Nothing was changed.
     ///
     /// The store still accepts writes that do not increase the size of the key's state.
     #[error(
@@ -351,8 +353,8 @@ pub enum RequestError {
     )]
     SloppyNotOffered,
     /// The request needs a feature that nodes of version 0.1.0 lack, and the driver has not
-    /// [reported](crate::protocol::Partition::handle_upgraded) that no such node remains. Nothing was
-    /// changed.
+    /// [reported](crate::protocol::Partition::handle_upgraded) that no such node remains. Nothing
+    /// was changed.
     #[error(
         "this operation needs every node to run a version later than 0.1.0; upgrade the remaining \
          nodes"
@@ -362,13 +364,13 @@ pub enum RequestError {
     /// [`Level::Sloppy`]. Nothing was changed.
     #[error("an operation that returns a reply cannot have an idempotency key or use level Sloppy")]
     ExecuteNotOffered,
-    /// The store's policy does not [offer](crate::api::Policy::OFFERS_ATOMIC) atomic operations. Nothing
-    /// was changed.
+    /// The store's policy does not [offer](crate::api::Policy::OFFERS_ATOMIC) atomic operations.
+    /// Nothing was changed.
     #[error("the values of this store do not support compare-and-set")]
     AtomicNotOffered,
     /// Too few replicas confirmed the write, because a concurrent [atomic
-    /// operation](crate::api::Mode::Atomic) may have overwritten the write without reading it. The write
-    /// may still take effect.
+    /// operation](crate::api::Mode::Atomic) may have overwritten the write without reading it. The
+    /// write may still take effect.
     ///
     /// An atomic operation that has changed the key also fails with this error if its coordinator
     /// abandons the round, for example because of a competing atomic operation.
@@ -385,8 +387,8 @@ pub enum RequestError {
         /// The partition of the key.
         partition: PartitionId,
     },
-    /// The application's [`CausalWrite`](crate::api::CausalWrite) or [`Policy`](crate::api::Policy) panicked
-    /// while it executed the request. Nothing was changed, and the node keeps serving.
+    /// The application's [`CausalWrite`](crate::api::CausalWrite) or [`Policy`](crate::api::Policy)
+    /// panicked while it executed the request. Nothing was changed, and the node keeps serving.
     #[error("the application's code panicked, and the request changed nothing: {message}")]
     Panicked {
         /// The start of the panic's message.

@@ -82,8 +82,9 @@ impl Session {
     /// on a last-writer-wins value. If that write is lost, the session can still use other keys.
     ///
     /// The outcome counts for the whole partition of `key` if it has another policy, finds no
-    /// value, or comes from [`Command::Execute`](crate::api::Command::Execute). The token keeps the keys
-    /// of 128 ranges of writes. A write whose key makes room for another counts for its partition.
+    /// value, or comes from [`Command::Execute`](crate::api::Command::Execute). The token keeps the
+    /// keys of 128 ranges of writes. A write whose key makes room for another counts for its
+    /// partition.
     ///
     /// # Errors
     /// Fails if the token now exceeds its size limit. The outcome is recorded anyway, and the

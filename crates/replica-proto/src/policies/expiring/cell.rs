@@ -227,8 +227,8 @@ impl<S: Clear> Expiring<S> {
     }
 
     /// Empties a cell that has no value but [still holds metadata](Self::has_remains), such as the
-    /// deadline of an expired value. Implements [`Policy::forget`](crate::api::Policy::forget), and is
-    /// safe only under the conditions that are documented there.
+    /// deadline of an expired value. Implements [`Policy::forget`](crate::api::Policy::forget), and
+    /// is safe only under the conditions that are documented there.
     pub fn forget(edit: &mut Edit<'_, Self>) {
         if edit.has_remains() {
             remove_observed(edit, &CausalContext::default());

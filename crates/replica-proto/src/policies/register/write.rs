@@ -26,8 +26,8 @@ pub enum RegisterWrite {
         /// The caller-supplied timestamp. See [`LwwWrite::timestamp`].
         timestamp: Option<Timestamp>,
     },
-    /// Executes the steps in order, as one event. [`Outcome::results`](crate::api::Outcome::results)
-    /// returns their results.
+    /// Executes the steps in order, as one event.
+    /// [`Outcome::results`](crate::api::Outcome::results) returns their results.
     Steps(Vec<Step>),
 }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::{StoreListing, StoredCell};
 
-/// A message between a replica of a key and a [`StandIn`](crate::protocol::StandIn), which is a node that is
-/// not one of the key's replicas. See [`Level::Sloppy`](crate::api::Level::Sloppy).
+/// A message between a replica of a key and a [`StandIn`](crate::protocol::StandIn), which is a
+/// node that is not one of the key's replicas. See [`Level::Sloppy`](crate::api::Level::Sloppy).
 #[doc(alias = "hinted handoff")]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(

@@ -73,8 +73,8 @@ pub enum NodeMessage<C, W> {
         /// The metadata that the receiver must check before it reads `envelope`, such as the
         /// partition's epoch at the sender.
         header: Header,
-        /// The replication message. It may lack parts that the receiving [`Node`](crate::protocol::Node)
-        /// restores, such as the membership view.
+        /// The replication message. It may lack parts that the receiving
+        /// [`Node`](crate::protocol::Node) restores, such as the membership view.
         envelope: Envelope<C>,
     },
     /// A message with which the nodes agree on the layout, spread it, and report their progress.

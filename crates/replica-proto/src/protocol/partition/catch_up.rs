@@ -9,19 +9,20 @@
 //! 6. handle_chunk        <-- TransferAnswer: keys, next --
 //! ```
 //!
-//! A replica's *knowledge* is its causal context: the set of all events that it has seen. The source
-//! subtracts the requester's knowledge from its own, and finds the keys of the remaining events in its
-//! event log. The reply's [`Extent`] says how far that went:
+//! A replica's *knowledge* is its causal context: the set of all events that it has seen. The
+//! source subtracts the requester's knowledge from its own, and finds the keys of the remaining
+//! events in its event log. The reply's [`Extent`] says how far that went:
 //!
 //! - `Complete`: the requester now has everything that the source had.
 //! - `Part`: the message is full, or leaves out writes that are already on their way. If it has
 //!   brought anything new, the requester asks again with its new knowledge.
 //! - `Truncated`: the log does not reach back far enough. If no other peer's does either, the
-//!   requester copies all keys in *chunks*, a *full state transfer*. It then asks for the writes that
-//!   have happened meanwhile.
+//!   requester copies all keys in *chunks*, a *full state transfer*. It then asks for the writes
+//!   that have happened meanwhile.
 //! - `KnowledgeOnly`: the request wanted no entries, only the source's knowledge.
 //!
-//! Joining is idempotent and each request says where to go on, so any message may be lost or repeated.
+//! Joining is idempotent and each request says where to go on, so any message may be lost or
+//! repeated.
 //!
 //! Step 1 is in [`fetch`](super::fetch), which sends one request at a time. It has these callers:
 //!
@@ -35,8 +36,8 @@
 //! A node that has lost its data has further steps before and after these, and starts with a
 //! transfer. `lifecycle/recovery.rs` tells that path.
 //!
-//! [`missing`] chooses the entries of a reply. [`evidence`] and [`incarnations`] handle what a reply
-//! carries besides entries, none of which a plain exchange needs.
+//! [`missing`] chooses the entries of a reply. [`evidence`] and [`incarnations`] handle what a
+//! reply carries besides entries, none of which a plain exchange needs.
 
 mod evidence;
 mod incarnations;
@@ -62,8 +63,8 @@ const BYTES_PER_KEY: usize = 128;
 impl<P: Policy> Partition<P> {
     /// Step 2, at the source: sends a peer what it lacks, given its knowledge `remote`.
     ///
-    /// The reply repeats `life`, which identifies the peer's start, so that the peer can recognise a
-    /// reply from before a restart.
+    /// The reply repeats `life`, which identifies the peer's start, so that the peer can recognise
+    /// a reply from before a restart.
     pub(super) fn handle_sync_request(
         &mut self,
         origin: &Origin<'_>,
@@ -142,7 +143,8 @@ impl<P: Policy> Partition<P> {
 
     /// Step 4: decides what follows the last reply of a source, which may be a full state transfer.
     ///
-    /// A recovery and a learner have goals of their own. The last two branches are for a serving node.
+    /// A recovery and a learner have goals of their own. The last two branches are for a serving
+    /// node.
     fn follow_up(&mut self, from: NodeId, answer: &SyncAnswer<P::Cell>, needs_transfer: bool) {
         let cx = &mut self.cx;
         if let Some(recovery) = self.lifecycle.recovery() {

@@ -16,8 +16,8 @@ const DEADLINE_DRIFT_MS: u64 = 60_000;
 
 /// An estimate of a peer's clock.
 ///
-/// It is relative to [`Now::elapsed_ms`](crate::protocol::Now::elapsed_ms), which does not jump when this
-/// node's wall clock is set.
+/// It is relative to [`Now::elapsed_ms`](crate::protocol::Now::elapsed_ms), which does not jump
+/// when this node's wall clock is set.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct PeerClock {
     /// When the latest request was sent, unless the peer has replied.

@@ -85,7 +85,8 @@ pub(crate) struct Fetcher {
     entry_bytes: usize,
     /// Whether the latest reply left entries out, or no peer has been compared with yet.
     is_behind: bool,
-    /// Whether the partition belongs to a [`Node`](crate::protocol::Node), which admits its bulk requests.
+    /// Whether the partition belongs to a [`Node`](crate::protocol::Node), which admits its bulk
+    /// requests.
     pub(super) has_window: bool,
 }
 
@@ -348,7 +349,8 @@ impl<P: Policy> Context<P> {
         self.send_next_request();
     }
 
-    /// Records a joined reply, and queues a request for its next part. Returns whether there is one.
+    /// Records a joined reply, and queues a request for its next part. Returns whether there is
+    /// one.
     pub(super) fn queue_next_part(
         &mut self,
         source: NodeId,

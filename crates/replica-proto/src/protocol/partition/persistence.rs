@@ -80,8 +80,8 @@ impl<P: Policy> Partition<P> {
     /// Takes all state changes since the previous batch, as one batch for the driver to commit.
     ///
     /// A key that changed several times appears once, with its current state. Returns `None` if
-    /// nothing has changed, if [`Config::durable`](crate::api::Config::durable) is off, or if a commit
-    /// has failed.
+    /// nothing has changed, if [`Config::durable`](crate::api::Config::durable) is off, or if a
+    /// commit has failed.
     #[must_use = "what is taken is not given out again"]
     pub fn take_batch(&mut self) -> Option<WriteBatch> {
         // After a failed commit, the state in memory refers to rows that the storage may lack.

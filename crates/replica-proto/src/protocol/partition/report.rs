@@ -109,8 +109,8 @@ counters! {
     /// Number of request messages retransmitted because no reply arrived in time.
     messages_sent_again,
     /// Number of received timestamps, from peers' clocks or from entries, that were ahead of this
-    /// node's wall clock by more than the [drift bound](crate::api::ClockKind::Hybrid). The local clock
-    /// did not advance to them.
+    /// node's wall clock by more than the [drift bound](crate::api::ClockKind::Hybrid). The local
+    /// clock did not advance to them.
     times_ahead,
     /// Number of writes rejected because this node's clock was too far ahead of a majority of the
     /// replicas.
@@ -134,8 +134,8 @@ counters! {
     deltas_refused,
     /// Number of expired keys that this node removed.
     keys_expired,
-    /// Number of deleted keys whose leftover metadata ([remains](crate::api::Policy::has_remains)) this
-    /// node removed.
+    /// Number of deleted keys whose leftover metadata ([remains](crate::api::Policy::has_remains))
+    /// this node removed.
     remains_forgotten,
     /// Bytes of entries that this node lacked, and fetched by anti-entropy, gossip or a
     /// full state transfer. The writes that coordinators send unasked do not count.

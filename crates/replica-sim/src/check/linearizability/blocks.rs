@@ -6,16 +6,17 @@
 //! that respects this is valid.
 //!
 //! Absence is the exception: it is the initial state, and every delete writes it. A read that finds
-//! nothing does not say which delete it saw, so each such read and each delete is a block of its own.
-//! The search builds the order from the blocks that may come next:
+//! nothing does not say which delete it saw, so each such read and each delete is a block of its
+//! own. The search builds the order from the blocks that may come next:
 //!
-//! - While the key is absent, take a read of nothing. It changes no state, so it rules out no order.
+//! - While the key is absent, take a read of nothing. It changes no state, so it rules out no
+//!   order.
 //! - While the key has a value, take another value. No read of nothing fits before the next delete
 //!   anyway.
 //! - Among deletes, take the one that completed first, because every block that waits for another
 //!   delete waits for this one too. Take a delete of unknown outcome last, and only from a value.
-//! - If the key is absent and no read of nothing fits, try both a value and a delete that some block
-//!   waits for. Only this case branches, once for each set of taken blocks.
+//! - If the key is absent and no read of nothing fits, try both a value and a delete that some
+//!   block waits for. Only this case branches, once for each set of taken blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -50,8 +50,8 @@ impl<P: Policy> Machine<P> {
         partitions.iter().filter_map(|id| self.shard(*id)).collect()
     }
 
-    /// Returns the shard of `partition`, and creates it vacant if there is none. The caller must have
-    /// locked the topology.
+    /// Returns the shard of `partition`, and creates it vacant if there is none. The caller must
+    /// have locked the topology.
     pub(super) fn ensure_shard(&self, partition: PartitionId) -> &Shard<P> {
         if let Some(shard) = self.shard(partition) {
             return shard;

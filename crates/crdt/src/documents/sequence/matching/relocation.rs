@@ -41,7 +41,8 @@ struct Record {
 #[derive(Default)]
 struct Changes {
     removed: Vec<(Record, Vec<Mark>)>,
-    /// The objects in whose place a record has another key or none. A struct's field is edited even so.
+    /// The objects in whose place a record has another key or none. A struct's field is edited even
+    /// so.
     displaced: Vec<(Record, Vec<Mark>)>,
     added: BTreeSet<Mark>,
     /// The objects whose name changes in their place, with their new values.

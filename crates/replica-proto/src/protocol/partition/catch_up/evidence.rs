@@ -107,8 +107,8 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Lets a running recovery take the sender as a source. The first source of a node that has lost
-    /// its data is asked for a full state transfer at once.
+    /// Lets a running recovery take the sender as a source. The first source of a node that has
+    /// lost its data is asked for a full state transfer at once.
     pub(super) fn add_recovery_source(
         &mut self,
         origin: &Origin<'_>,

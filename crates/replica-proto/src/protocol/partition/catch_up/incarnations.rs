@@ -1,8 +1,9 @@
 //! What an exchange shows about lost data.
 //!
-//! A node that loses its data takes a new replica ID, and its previous *incarnation* is *fenced*: it
-//! writes no more. Once every replica has all its surviving events, it is *retired*, and then *closed*.
-//! A closed writer's other events are lost for good, so a disk that holds one of them is too old.
+//! A node that loses its data takes a new replica ID, and its previous *incarnation* is *fenced*:
+//! it writes no more. Once every replica has all its surviving events, it is *retired*, and then
+//! *closed*. A closed writer's other events are lost for good, so a disk that holds one of them is
+//! too old.
 
 use bytes::Bytes;
 use crdt::ReplicaId;

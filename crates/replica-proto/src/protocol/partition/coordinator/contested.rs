@@ -1,6 +1,7 @@
 //! Writes that a replica has not confirmed: reissuing, repeating or failing them.
 //!
-//! A coordinator whose clock is behind can give a new write a timestamp that loses to a completed one:
+//! A coordinator whose clock is behind can give a new write a timestamp that loses to a completed
+//! one:
 //!
 //! 1. B and C complete `x` with timestamp 10, which A misses.
 //! 2. A issues `y` with timestamp 7. B replies `Superseded`, with its own time, 10.

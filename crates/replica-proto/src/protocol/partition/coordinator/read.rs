@@ -9,12 +9,12 @@
 //! ```
 //!
 //! The coordinator sends a digest of its own value. A replica with the same value normally replies
-//! without data, and any other sends its state. The coordinator joins each reply into its own map. Once it has
-//! merged `R` states, including its own, the result is simply its own value. It then sends that value
-//! to the replicas that had another (read repair).
+//! without data, and any other sends its state. The coordinator joins each reply into its own map.
+//! Once it has merged `R` states, including its own, the result is simply its own value. It then
+//! sends that value to the replicas that had another (read repair).
 //!
-//! This file has the plain case, in that order. Steps 2 to 4 are the *query phase*, with which other
-//! requests begin too. A read's [`Purpose`] says what follows:
+//! This file has the plain case, in that order. Steps 2 to 4 are the *query phase*, with which
+//! other requests begin too. A read's [`Purpose`] says what follows:
 //!
 //! | If | Then |
 //! |---|---|
@@ -357,12 +357,12 @@ impl<P: Policy> PendingReads<P> {
 
     /// Queries the replicas again whose digest matched ours, if our value has changed since.
     ///
-    /// For example, A and B hold only `x`. B has also seen the concurrent `y` and its removal, and C
-    /// still holds `y`. B's reply without data hides the removal, so A would return C's `y`.
+    /// For example, A and B hold only `x`. B has also seen the concurrent `y` and its removal, and
+    /// C still holds `y`. B's reply without data hides the removal, so A would return C's `y`.
     ///
-    /// A last-writer-wins entry (`PROVES_ITSELF`) needs no second query. Every write that the replica
-    /// has seen lost to the entry that matched, and so also to our newer one. An empty key has no
-    /// such entry.
+    /// A last-writer-wins entry (`PROVES_ITSELF`) needs no second query. Every write that the
+    /// replica has seen lost to the entry that matched, and so also to our newer one. An empty key
+    /// has no such entry.
     fn requery_digest_replies(&mut self, cx: &mut Context<P>, read: u64) {
         let Some(pending) = self.get_mut(read) else {
             return;

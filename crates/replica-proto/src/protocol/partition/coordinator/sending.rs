@@ -1,4 +1,5 @@
-//! Sending a write to the other replicas: as the key's whole value, or as its change if it is large.
+//! Sending a write to the other replicas: as the key's whole value, or as its change if it is
+//! large.
 
 use crdt::causal::Dot;
 use std::sync::Arc;

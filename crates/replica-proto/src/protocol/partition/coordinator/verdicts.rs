@@ -1,7 +1,7 @@
 //! A replica's verdict on a write: acknowledged, superseded, or stopped by a fence.
 //!
-//! A promise to a ballot sets a *fence*, because that atomic operation may skip the writes below it.
-//! A key that has seen no atomic operation has no fence, and needs only [`reply_by_verdict`].
+//! A promise to a ballot sets a *fence*, because that atomic operation may skip the writes below
+//! it. A key that has seen no atomic operation has no fence, and needs only [`reply_by_verdict`].
 
 use bytes::Bytes;
 use crdt::Timestamp;
@@ -40,7 +40,8 @@ pub(super) enum FenceReport {
 }
 
 impl FenceReport {
-    /// [`Message::Fenced`] has only a timestamp, so the two highest ones stand for the other reports.
+    /// [`Message::Fenced`] has only a timestamp, so the two highest ones stand for the other
+    /// reports.
     const EXCLUDED: Timestamp = Timestamp(u64::MAX - 1);
     const UNKNOWN: Timestamp = Timestamp(u64::MAX);
 

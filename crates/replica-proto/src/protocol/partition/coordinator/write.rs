@@ -9,9 +9,9 @@
 //! ```
 //!
 //! The coordinator applies the write to its own map first. That gives the write an *event*: a dot
-//! that names it, and a timestamp. The other replicas join a listing of the key. Once `W` replicas have
-//! the event, including the coordinator, the client gets its reply. Every step only queues outputs.
-//! The driver sends them after it has made the changes durable.
+//! that names it, and a timestamp. The other replicas join a listing of the key. Once `W` replicas
+//! have the event, including the coordinator, the client gets its reply. Every step only queues
+//! outputs. The driver sends them after it has made the changes durable.
 //!
 //! This file has the plain case, in that order. The exceptions are in their own modules:
 //!
@@ -161,9 +161,9 @@ impl<P: Policy> Coordinator<P> {
         if held == dot {
             return self.note_status(cx, from, dot, EventStatus::Held);
         }
-        // A later write of this coordinator has replaced `dot` there, so the reply also acknowledges
-        // that write. But it may have arrived through other peers, who do not pass on idempotency
-        // keys. A write that has one therefore waits for its own acknowledgement.
+        // A later write of this coordinator has replaced `dot` there, so the reply also
+        // acknowledges that write. But it may have arrived through other peers, who do not pass on
+        // idempotency keys. A write that has one therefore waits for its own acknowledgement.
         if !self.writes.pending.has_operation_between(dot, held) {
             self.note_status(cx, from, held, EventStatus::Held);
         }
@@ -223,7 +223,8 @@ impl<P: Policy> Coordinator<P> {
     }
 }
 
-/// Replies to a write that waits for no other replica, and sends its event without awaiting replies.
+/// Replies to a write that waits for no other replica, and sends its event without awaiting
+/// replies.
 fn complete_at_once<P: Policy>(
     cx: &mut Context<P>,
     key: &Bytes,

@@ -17,11 +17,12 @@
 //! A *source* is a peer that serves. Steps 2 and 6 need [`Config::sources_needed`] of them, usually
 //! `K - W + 1`, so that every write quorum includes one. The targets thus include every
 //! acknowledged write. A write that only the lost data has acknowledged so far cannot complete on
-//! that acknowledgement: its coordinator learns of the new replica ID from a source, and discards it.
+//! that acknowledgement: its coordinator learns of the new replica ID from a source, and discards
+//! it.
 //!
-//! Step 5 is in [`Sources`], and uses [`catch_up`](crate::protocol::partition::catch_up). A node that
-//! has kept its data starts at step 3: [`Returning`] has the rules after a restart, and [`Entering`]
-//! those for a new epoch.
+//! Step 5 is in [`Sources`], and uses [`catch_up`](crate::protocol::partition::catch_up). A node
+//! that has kept its data starts at step 3: [`Returning`] has the rules after a restart, and
+//! [`Entering`] those for a new epoch.
 //!
 //! [`Partition::recover`]: crate::protocol::Partition::recover
 //! [`Config::sources_needed`]: crate::api::Config::sources_needed
@@ -317,8 +318,9 @@ impl Recovery {
 
     /// Requests whatever is still missing: sources, the next chunk, or entries.
     pub(super) fn request_missing<P: Policy>(&mut self, cx: &mut Context<P>) {
-        // A node without data needs only the first line of the loop, and the hellos. The rest is for
-        // a node with its data (`is_whole`), which may also depend on the replicas of a former epoch.
+        // A node without data needs only the first line of the loop, and the hellos. The rest is
+        // for a node with its data (`is_whole`), which may also depend on the replicas of a former
+        // epoch.
         let is_whole = self.is_returning() || self.is_entering();
         let repeats_hello = !is_whole && !self.has_enough_hellos(cx);
         let leavers = cx.members.leavers().into_iter().filter(|_| is_whole);

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::storage::StorageError;
 
-/// The prefix of a delta's key in [`Table::Meta`](crate::storage::Table::Meta). The delta's number follows,
-/// in big-endian order.
+/// The prefix of a delta's key in [`Table::Meta`](crate::storage::Table::Meta). The delta's number
+/// follows, in big-endian order.
 const DELTA: &[u8] = b"delta ";
 
 /// The deltas that were read from storage.

@@ -144,8 +144,8 @@ impl<C> Attempt<C> {
         objections.filter_map(|(id, it)| (*it != Objection::Doubt).then_some(*id))
     }
 
-    /// Records a reply. The first reply of a replica counts. Under a policy with fences, a later one
-    /// that holds the event replaces it.
+    /// Records a reply. The first reply of a replica counts. Under a policy with fences, a later
+    /// one that holds the event replaces it.
     pub(crate) fn note_status(&mut self, from: ReplicaId, status: EventStatus) {
         match self.replies.iter_mut().find(|(id, _)| *id == from) {
             None => self.replies.push((from, status)),

@@ -266,8 +266,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
 
     /// Records the status of `dot` at a replica, and removes the requests that this completes.
     ///
-    /// The event is ordered once `intersecting` replicas hold it. Any so many include a member of the
-    /// quorum of every completed write.
+    /// The event is ordered once `intersecting` replicas hold it. Any so many include a member of
+    /// the quorum of every completed write.
     pub(crate) fn note_status(
         &mut self,
         (from, status): (ReplicaId, EventStatus),
