@@ -344,6 +344,23 @@ fn pipelined_put_whose_own_message_is_lost_reports_no_effect_beside_a_completed_
 }
 
 #[test]
+fn put_that_a_later_one_has_overtaken_reports_no_effect_beside_a_completed_write() {
+    let mut bench = callers(5);
+    put_when(&mut bench, C, "completed", 10);
+    bench.run(|f| f.among(&[C, D, E]));
+    bench.lose_all();
+
+    let older = put_when(&mut bench, A, "older", 5);
+    let overtaken = bench.take(|f| f.goes(A, C));
+    bench.run(|f| f.among(&[A, B]));
+    put_when(&mut bench, A, "newer", 15);
+    bench.deliver(|f| f.goes(A, C));
+    overtaken.into_iter().for_each(|f| bench.arrive(f));
+    bench.run(|f| f.goes(C, A));
+    assert!(!took_effect(&bench, older));
+}
+
+#[test]
 fn a_put_is_ignored_only_for_what_a_quorum_holds() {
     let mut bench = callers(3);
     put_when(&mut bench, B, "newer", 10);

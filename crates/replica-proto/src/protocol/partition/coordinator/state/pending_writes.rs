@@ -51,7 +51,7 @@ pub(crate) struct Completed<W> {
     pub(crate) requests: VecDeque<PendingWrite<W>>,
     /// The number of nodes that count for each request.
     pub(crate) counts: SmallVec<[usize; 1]>,
-    /// The event, and whether it has lost at any replica.
+    /// The event, and whether another write has won over it at any replica.
     pub(crate) dot: Dot,
     pub(crate) has_lost: bool,
     /// Whether a replica has objected to any event of the key.
@@ -421,7 +421,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
     pub(crate) fn take_completed(&mut self, key: Bytes, dot: Dot) -> Option<Completed<W>> {
         let writes = self.by_key.get_mut(&key)?;
         let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
-        let has_lost = attempt.with_status(EventStatus::Lost) > 0;
+        let has_lost = attempt.with_status(EventStatus::Lost) > 0
+            || attempt.with_status(EventStatus::Replaced) > 0;
         let is_contested = writes.is_contested();
         let waiting = &mut writes.requests;
         let is_complete =
