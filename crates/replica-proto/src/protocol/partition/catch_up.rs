@@ -16,9 +16,9 @@
 //! - `Complete`: the requester now has everything that the source had.
 //! - `Part`: the message is full, or leaves out writes that are already on their way. If it has
 //!   brought anything new, the requester asks again with its new knowledge.
-//! - `Truncated`: the log does not reach back far enough. If no other peer's does either, the
-//!   requester copies all keys in *chunks*, a *full state transfer*. It then asks for the writes
-//!   that have happened meanwhile.
+//! - `Truncated`: the log does not reach back far enough. The requester copies all keys in
+//!   *chunks*, a *full state transfer*, and then asks for the writes that have happened meanwhile.
+//!   A node that serves tries the other peers' logs first.
 //! - `KnowledgeOnly`: the request wanted no entries, only the source's knowledge.
 //!
 //! Joining is idempotent and each request says where to go on, so any message may be lost or

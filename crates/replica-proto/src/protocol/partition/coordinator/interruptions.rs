@@ -9,10 +9,11 @@ use crdt::causal::Dot;
 use crdt::store::Listing;
 
 use super::limits::replicas_needed;
+use super::sessions;
+use super::sloppy;
 use super::state::{Coordinator, Hedge, Jobs, PendingRead, PendingReads, Purpose};
 use super::verdicts::confirms;
 use super::write::judge_write;
-use super::{sessions, sloppy};
 use crate::api::{Level, NodeId, Policy, RequestError};
 use crate::protocol::message::Message;
 use crate::protocol::partition::context::Context;

@@ -22,7 +22,7 @@
 //! | the level is `Sloppy` | the read also asks stand-ins: [`sloppy`] |
 //! | the client has a session | all replicas send their states, and the read waits for the session's writes: [`sessions`] |
 //! | a reply changes a value with concurrent writes | replicas that sent no data are asked again: `requery_digest_replies` |
-//! | the value is large | replies carry only changes, and anti-entropy does the repair |
+//! | a value with concurrent writes is large | replies carry only changes, and anti-entropy does the repair |
 //! | a replica is silent | the query is sent again until its deadline: [`interruptions`] |
 //! | the query precedes a write | [`ordering`] or [`retries`] goes on |
 //! | it precedes a *round*: the operations that wait for one key | [`atomic`] executes them |
@@ -141,7 +141,8 @@ impl<P: Policy> PendingReads<P> {
         }
         // A digest does not show which events a replica has seen, which other purposes need.
         let digest_suffices = matches!(purpose, Purpose::Reply(_)) || purpose.is_round();
-        // `track` starts to record the changes of a large value, and returns whether it is one.
+        // `track` starts to record the changes of a large value with concurrent writes, and returns
+        // whether the key has one.
         let is_large = !matches!(purpose, Purpose::Retry(_)) && cx.local.track(&key);
         let mut pending = PendingRead {
             with_knowledge: !floor.is_bottom() || !digest_suffices,

@@ -1,5 +1,5 @@
-//! Sending a write to the other replicas: as the key's whole value, or as its change if it is
-//! large.
+//! Sending a write to the other replicas: as the key's whole value, or as only the change of a
+//! large value with concurrent writes.
 
 use crdt::causal::Dot;
 use std::sync::Arc;

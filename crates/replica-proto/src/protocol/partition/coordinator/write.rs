@@ -39,9 +39,10 @@ use std::sync::Arc;
 use super::limits::{check_reachable, replicas_needed};
 use super::ordering::Precondition;
 use super::sending::{broadcast, send_to_all};
+use super::sessions;
+use super::sloppy;
 use super::state::{Completed, Coordinator, EventStatus, Issued, NewWrite, PendingWrite, Writes};
 use super::verdicts::{judge_beside_fence, reply_by_verdict};
-use super::{sessions, sloppy};
 use crate::api::{Floor, NodeId, OperationId, Outcome, Policy, Verdict};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::Partition;
@@ -172,7 +173,8 @@ impl<P: Policy> Coordinator<P> {
 
     /// Records the status of `dot` at a replica, and replies to the writes that this completes.
     ///
-    /// A write is complete once `W` replicas count for it. For a plain write, those are:
+    /// A write is complete once `W` replicas count for it. Every reply counts, unless the
+    /// coordinator's clock gave the write its timestamp without a query, as for a plain put:
     ///
     /// | The event at the replica | Counts |
     /// |---|---|

@@ -15,10 +15,10 @@
 //! ```
 //!
 //! A *source* is a peer that serves. Steps 2 and 6 need [`Config::sources_needed`] of them, usually
-//! `K - W + 1`, so that every write quorum includes one. The targets thus include every
-//! acknowledged write. A write that only the lost data has acknowledged so far cannot complete on
-//! that acknowledgement: its coordinator learns of the new replica ID from a source, and discards
-//! it.
+//! `K - W + 1`. Every write quorum then includes a source, unless `W` is 1, so the targets include
+//! each write that a quorum has acknowledged. A write that a source acknowledges only after step 3
+//! cannot complete on an acknowledgement from the lost data. Its coordinator learns of the new
+//! replica ID from that source, and discards the older acknowledgement.
 //!
 //! Step 5 is in [`Sources`], and uses [`catch_up`](crate::protocol::partition::catch_up). A node
 //! that has kept its data starts at step 3: [`Returning`] has the rules after a restart, and
@@ -318,9 +318,8 @@ impl Recovery {
 
     /// Requests whatever is still missing: sources, the next chunk, or entries.
     pub(super) fn request_missing<P: Policy>(&mut self, cx: &mut Context<P>) {
-        // A node without data needs only the first line of the loop, and the hellos. The rest is
-        // for a node with its data (`is_whole`), which may also depend on the replicas of a former
-        // epoch.
+        // A node without data asks the peers that are no sources yet, and then fetches data. A node
+        // with its data (`is_whole`) may also depend on the replicas of a former epoch.
         let is_whole = self.is_returning() || self.is_entering();
         let repeats_hello = !is_whole && !self.has_enough_hellos(cx);
         let leavers = cx.members.leavers().into_iter().filter(|_| is_whole);
