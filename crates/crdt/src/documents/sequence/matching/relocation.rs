@@ -91,6 +91,7 @@ impl Changes {
             replaced.remove(view, &without_inner_records(old), None);
             self.displaced.append(&mut replaced.removed);
             self.add(&without_inner_records(new), None);
+            self.added.extend(marks(new, key(new).as_ref()));
         }
         match (view, old, new) {
             _ if old == new => {}
