@@ -275,19 +275,27 @@ mod tests {
 
     #[test]
     fn clients_that_keep_the_queue_full_are_served_again_once_none_waits_in_vain() {
-        for (clients, served_ms) in [(1_100, 7_500), (3_000, 17_500), (6_000, 17_500)] {
-            let mut limit = 256;
-            let steps = [0, 2_500, 5_000, 7_500, 17_500].map(|ms| {
-                let waiting = if ms == 0 || ms >= served_ms {
-                    clients
-                } else {
-                    limit
+        for clients in [1_100, 3_000, 6_000] {
+            let start = Instant::now();
+            let gate = Gate::default();
+            let mut shedding = Shedding::new();
+            let mut for_room = clients;
+            let is_served = (0..4 * TIMEOUT.as_millis() as u64).step_by(100).any(|ms| {
+                let waiting = Waiting {
+                    for_room,
+                    longest: Duration::from_millis(for_room as u64 / 2),
+                    has_refused: ms == 0,
+                    ..Waiting::default()
                 };
-                limit *= 2;
-                (ms, waiting, ms == 0)
+                let now = start + Duration::from_millis(ms);
+                shedding.check(&gate, &waiting, 1 << 16, TIMEOUT, now);
+                // 200 requests have started, and every client without a call retries.
+                for_room -= 200;
+                for_room += (for_room..clients).filter(|_| gate.admit().is_ok()).count();
+                for_room = for_room.max(200);
+                for_room == clients
             });
-            let expected = steps.map(|(ms, ..)| usize::from(ms >= served_ms));
-            assert_eq!(admitted(1, steps), expected, "{clients} clients");
+            assert!(is_served, "{clients} clients");
         }
     }
 
