@@ -78,3 +78,15 @@ fn report_and_schedule_name_their_mode() {
     let legacy = run_seed(1, &campaign).to_string();
     assert!(legacy.contains(" -- --legacy --system A --seeds 1..2"));
 }
+
+/// The seed loses three messages in ten, so some requests for entries back off for seconds.
+#[test]
+fn gossip_node_that_has_caught_up_does_not_wait_for_a_lost_reply() {
+    let campaign = Campaign {
+        system: System::Gossip,
+        ..Campaign::default()
+    };
+    let (report, schedule) = record_shipped(442, &campaign);
+    assert!(schedule.is_some_and(|it| it.network.loss >= 0.3));
+    assert!(report.violations.is_empty(), "{report}");
+}

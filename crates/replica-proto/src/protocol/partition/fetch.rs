@@ -158,7 +158,13 @@ impl Fetcher {
     }
 
     /// Records that a gossip peer has the same events as this node.
-    pub(super) const fn note_caught_up(&mut self) {
+    ///
+    /// After losses, the next request would otherwise wait for seconds behind one that is lost.
+    pub(super) fn note_caught_up(&mut self) {
+        if self.in_flight.timeout().has_backed_off() {
+            self.in_flight.abandon();
+            self.in_flight.reset_backoff();
+        }
         self.is_behind = false;
         self.expects_large_reply = false;
     }
