@@ -90,3 +90,17 @@ fn gossip_node_that_has_caught_up_does_not_wait_for_a_lost_reply() {
     assert!(schedule.is_some_and(|it| it.network.loss >= 0.3));
     assert!(report.violations.is_empty(), "{report}");
 }
+
+#[test]
+fn named_write_may_stay_unknown_if_a_clock_refuses_its_forwarded_retries() {
+    let campaign = Campaign {
+        system: System::Causal,
+        ..Campaign::default()
+    };
+    let (report, _) = record_shipped(1945, &campaign);
+    assert!(
+        report.counters.times_ahead > 0 && report.named.undecided > 0,
+        "{report}"
+    );
+    assert!(report.violations.is_empty(), "{report}");
+}

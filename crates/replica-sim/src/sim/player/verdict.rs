@@ -35,6 +35,7 @@ impl<P: Simulated> Player<P> {
     fn judge_names(&mut self, tally: &mut NamedWrites) -> Vec<String> {
         let has_lost_data = self.simulation.has_lost_data();
         let has_switched = self.simulation.layout_changes().switches > 0;
+        let was_clock_ahead = self.simulation.counters().times_ahead > 0;
         let Some(names) = self.workload.names() else {
             return Vec::new();
         };
@@ -57,7 +58,9 @@ impl<P: Simulated> Player<P> {
                     ..
                 } if has_switched => true,
                 // A node that has tried several replicas does not report why the last one refused.
-                RequestError::OutcomeUnknown { denied: 0, .. } => self.horizon > 0,
+                RequestError::OutcomeUnknown { denied: 0, .. } => {
+                    self.horizon > 0 || was_clock_ahead
+                }
                 _ => false,
             };
             if !has_lost_data && !is_refused {
