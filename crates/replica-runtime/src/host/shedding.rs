@@ -293,6 +293,7 @@ mod tests {
                 for_room -= 200;
                 for_room += (for_room..clients).filter(|_| gate.admit().is_ok()).count();
                 for_room = for_room.max(200);
+                assert!(ms > 0 || for_room < clients, "the overload closes the gate");
                 for_room == clients
             });
             assert!(is_served, "{clients} clients");

@@ -161,7 +161,8 @@ impl AntiEntropy {
 /// Starts an exchange with a gossip peer whose causal context has another `digest`.
 pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest: u128) {
     if digest == cx.local.digest() {
-        return cx.fetcher.note_caught_up();
+        cx.fetcher.note_caught_up();
+        return cx.abandon_lost_request();
     }
     cx.counters.probes_differed += 1;
 

@@ -158,13 +158,7 @@ impl Fetcher {
     }
 
     /// Records that a gossip peer has the same events as this node.
-    ///
-    /// After losses, the next request would otherwise wait for seconds behind one that is lost.
-    pub(super) fn note_caught_up(&mut self) {
-        if self.in_flight.timeout().has_backed_off() {
-            self.in_flight.abandon();
-            self.in_flight.reset_backoff();
-        }
+    pub(super) const fn note_caught_up(&mut self) {
         self.is_behind = false;
         self.expects_large_reply = false;
     }
@@ -268,6 +262,23 @@ impl<P: Policy> Context<P> {
     pub(super) fn request_entries(&mut self, node: NodeId) {
         self.fetcher.enqueue(node);
         self.send_next_request();
+    }
+
+    /// Stops waiting for a reply that is probably lost, now that a gossip peer has the same events.
+    ///
+    /// After losses, the next request would otherwise wait for seconds. An empty node proves
+    /// nothing by being equal to another, and a large reply may be on its way.
+    pub(super) fn abandon_lost_request(&mut self) {
+        let fetcher = &mut self.fetcher;
+        let may_be_arriving = fetcher.is_busy(self.now.elapsed_ms)
+            || fetcher.is_fetching_parts()
+            || fetcher.is_transferring()
+            || self.local.knowledge().base().is_empty();
+        if fetcher.in_flight.timeout().has_backed_off() && !may_be_arriving {
+            fetcher.in_flight.abandon();
+            fetcher.in_flight.reset_backoff();
+            self.send_next_request();
+        }
     }
 
     /// Requests entries from `node`, unless it was asked a moment ago or its reply is awaited.
