@@ -22,7 +22,8 @@ pub enum Rule {
     /// conditional ones. At `Linearizable`, the order explains the other replies too.
     OneOrder,
     /// Concurrent commands on a counter, set or hash leave what some interleaving of them leaves,
-    /// except that a deadline change can survive a concurrent delete of a hash.
+    /// except that a deadline change can survive a concurrent delete of a hash, and that a write
+    /// of a field wins over a later increment that has not seen it.
     Merge,
 }
 
@@ -89,13 +90,29 @@ fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
         let steps = whole.steps.iter().filter_map(effect);
         events.extend(steps.enumerate().map(|(at, step)| Event {
             due_ms: whole.due_ms.max(postponed_ms(round, call, &step)),
+            is_optional: whole.is_optional
+                || call.has(|it| it.creates().is_some_and(&may_lose))
+                || is_overwritten(round, call, step.0),
             steps: vec![step],
             follows: at > 0,
-            is_optional: whole.is_optional || call.has(|it| it.creates().is_some_and(&may_lose)),
             ..whole
         }));
     }
     events
+}
+
+/// Returns whether `command` of `call` is an increment whose reply shows that it has missed a
+/// concurrent write of its field.
+fn is_overwritten(round: &Round, call: &Call, command: Command) -> bool {
+    let Some((Command::HIncrBy(field, _), &Reply::Number(sum))) =
+        call.replies().find(|(it, _)| *it == command)
+    else {
+        return false;
+    };
+    let is_unseen = |value: i64| value / STRING_UNIT != sum / STRING_UNIT;
+    let overwrites = |it| matches!(it, Command::HSet(of, value) if of == field && is_unseen(value));
+    let mut others = round.calls.iter().filter(|it| it.client != call.client);
+    others.any(|other| other.overlaps(call) && other.has(overwrites))
 }
 
 /// Returns until when a step of `call` can be postponed, or 0. A delete removes only what it has

@@ -213,6 +213,27 @@ fn concurrent_delete_does_not_excuse_a_deadline_that_survives_a_later_one() {
 }
 
 #[test]
+fn increment_loses_only_to_a_concurrent_write_of_its_field_that_it_has_not_seen() {
+    let check = |field, sum| {
+        let lines: [Line<'_>; 4] = [
+            (
+                (0, 100),
+                &[(HSet(field, NEW), Number(0)), (Expire(30_000), Number(1))],
+            ),
+            ((10, 20), &[(Expire(60_000), Number(1))]),
+            ((40, 50), &[(HIncrBy(1, 1), Number(sum))]),
+            ((200, 210), &[(Deadline, Number(60_015))]),
+        ];
+        let before = Value::Hash([(1, 100), (2, 100)].into());
+        let after = Value::Hash([(1, 100), (2, 100), (field, NEW)].into_iter().collect());
+        broken_rule(&round(Pattern::Race, before, &lines, after))
+    };
+    assert_eq!(check(1, 101), None);
+    assert_eq!(check(1, NEW + 1), Some(Rule::Merge));
+    assert_eq!(check(2, 101), Some(Rule::Merge));
+}
+
+#[test]
 fn key_has_one_type_after_concurrent_writes_of_two() {
     let mut round = race(
         Value::Absent,

@@ -232,6 +232,11 @@ fn lost_delete_is_not_acknowledged_after_its_node_has_rewritten_the_key() {
 }
 
 #[test]
+fn field_and_deadline_of_a_hash_may_come_from_different_concurrent_writers() {
+    assert_eq!(mixed::run::<Server>(255..256).violations, []);
+}
+
+#[test]
 fn two_runs_of_a_seed_are_equal() {
     assert_eq!(mixed::run::<Server>(0..3), mixed::run::<Server>(0..3));
 }
