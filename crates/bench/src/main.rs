@@ -1,4 +1,4 @@
-//! Ours beside the crates of others: `cargo bench-peers types|text|doc|ageing|store|server|counts|scale|sync|plots`; see `--help`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|doc|ageing|store|calls|server|counts|scale|sync|plots`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
@@ -11,7 +11,9 @@ mod ageing;
 mod alloc;
 #[cfg(any(feature = "ageing", feature = "doc"))]
 mod app;
-#[cfg(any(feature = "peers", feature = "scale"))]
+#[cfg(feature = "calls")]
+mod calls;
+#[cfg(any(feature = "calls", feature = "peers", feature = "scale"))]
 mod data;
 #[cfg(feature = "doc")]
 mod doc;
@@ -51,13 +53,15 @@ type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 const USAGE: &str = "\
 Runs the data types or the store beside the crates of others, in this process; or our server beside others.
 
-usage: cargo bench-peers types|store|server|counts|scale|sync [--quick] [--json] [--only <part of a row's name>]
+usage: cargo bench-peers types|store|calls|server|counts|scale|sync [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers doc [--traces <folder>] [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers ageing [--quick] [--json] [--only <part of a row's name>] [--out <folder>]
        cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
        cargo bench-peers ratios <file>
 
+`calls` measures `get` and `put` of the five stores beside plain maps. It counts instructions with
+valgrind, and keeps those profiles in callgrind/calls, beside the ones of `counts`.
 `doc` measures `Doc` beside yrs and loro with undo managers: a list of records, and the traces if
 they are given.
 `ageing` measures documents with a long history beside yrs and loro. If a row of the note runs, it
@@ -107,6 +111,11 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
     if command.as_deref() == Some(scale::job::COMMAND) {
         return Ok(scale::job::serve(&arguments.free_from_str::<String>()?));
     }
+    #[cfg(feature = "calls")]
+    if command.as_deref() == Some(calls::instructions::COMMAND) {
+        let subject = arguments.free_from_str::<String>()?;
+        return calls::instructions::serve(&subject).map(|()| ExitCode::SUCCESS);
+    }
     let options = Options {
         quick: arguments.contains("--quick"),
         json: arguments.contains("--json"),
@@ -146,7 +155,10 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         }
         #[cfg(feature = "doc")]
         (Some("doc"), traces) => doc::rows(&mut report, traces.as_deref())?,
-        (Some("types" | "ageing" | "store" | "server" | "counts" | "scale" | "sync"), Some(_)) => {
+        (
+            Some("types" | "ageing" | "store" | "calls" | "server" | "counts" | "scale" | "sync"),
+            Some(_),
+        ) => {
             return Err("only `text` and `doc` take --traces".into());
         }
         (Some("types"), None) => {
@@ -164,6 +176,13 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         }
         #[cfg(feature = "peers")]
         (Some("store"), None) => store::rows(&mut report),
+        #[cfg(feature = "calls")]
+        (Some("calls"), None) => {
+            if let Err(error) = calls::rows(&mut report) {
+                eprintln!("{error}");
+                return Ok(ExitCode::FAILURE);
+            }
+        }
         (Some("server"), None) => server::rows(&mut report),
         (Some("counts"), None) => {
             if let Err(error) = server::counts::rows(&mut report) {

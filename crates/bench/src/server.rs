@@ -1,6 +1,6 @@
 //! The rows of "Server": three processes of ours beside redis-server and etcd on loopback, under the same load.
 
-mod callgrind;
+pub mod callgrind;
 mod commands;
 #[cfg(feature = "engines")]
 mod commits;

@@ -1,7 +1,7 @@
 //! Runs a program under callgrind and reads the totals of its profile.
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::process::Process;
@@ -16,6 +16,13 @@ pub const ALLOCATORS: [&str; 6] = [
     "rallocx",
     "posix_memalign",
 ];
+
+/// Returns the folder in which the profiles are kept.
+pub fn folder() -> PathBuf {
+    let default = concat!(env!("CARGO_MANIFEST_DIR"), "/target");
+    let target = std::env::var_os("CARGO_TARGET_DIR").map_or(default.into(), PathBuf::from);
+    target.join("callgrind")
+}
 
 /// Builds the library that makes a program's clock as slow as the program is under callgrind.
 pub fn build_slow_clock(library: &Path) -> Fallible<()> {

@@ -35,8 +35,6 @@ const FIGURES: [(&str, Unit); 6] = [
 /// Runs the selected workloads, and stops at the first one that fails.
 pub fn rows(report: &mut Report) -> Fallible<()> {
     let program = program()?;
-    let default = concat!(env!("CARGO_MANIFEST_DIR"), "/target");
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or(default.into(), PathBuf::from);
     for (name, folder, mut load, requests) in [
         (SET, "set", small_requests(Work::Put, 50, 16), 400_000),
         (GET, "get", small_requests(Work::Get, 50, 1), 80_000),
@@ -49,7 +47,7 @@ pub fn rows(report: &mut Report) -> Fallible<()> {
         let requests = requests / if report.options.quick { 4 } else { 1 };
         load.requests = Some(requests);
         load.counted = TIME_LIMIT;
-        let folder = target.join("callgrind").join(folder);
+        let folder = callgrind::folder().join(folder);
         let totals =
             measure(&program, &load, &folder).map_err(|error| format!("{name}: {error}"))?;
         for (row, total) in rows.into_iter().zip(totals) {

@@ -122,21 +122,22 @@ pub fn rows(report: &mut Report) {
     if wanted.is_empty() {
         return;
     }
-    let value = value(VALUE_BYTES);
+    // With one shared value, all reads would contend for its reference count.
+    let values: Vec<Bytes> = (0..KEYS).map(|_| value(VALUE_BYTES)).collect();
     for (owners, reads, time) in wanted {
         let (ours, keys) = node(owners);
-        let peers = Peers::new(&keys, &value);
+        let peers = Peers::new(&keys, &values);
         let mut row = Row::new(name(owners, reads, time), Unit::Nanoseconds);
         if reads == 95 && matches!(time, Time::Processor) {
             row = row.target(Target::AtMostTimes(2.0, "scc"));
         }
         let load = Load {
             keys: &keys,
-            value: &value,
+            values: &values,
             reads,
             time,
         };
-        fill(&ours, &keys, &value);
+        fill(&ours, &keys, &values);
         let row = report
             .contest(row)
             .repeat(OURS, || load.run(&ours))
@@ -161,7 +162,7 @@ struct Peers {
 }
 
 impl Peers {
-    fn new(keys: &[Bytes], value: &Bytes) -> Self {
+    fn new(keys: &[Bytes], values: &[Bytes]) -> Self {
         let peers = Self {
             scc: scc::HashMap::default(),
             dashmap: dashmap::DashMap::default(),
@@ -169,11 +170,11 @@ impl Peers {
             published: Published::default(),
             locked: RwLock::default(),
         };
-        fill(&peers.scc, keys, value);
-        fill(&peers.dashmap, keys, value);
-        fill(&peers.papaya, keys, value);
-        fill(&peers.published, keys, value);
-        fill(&peers.locked, keys, value);
+        fill(&peers.scc, keys, values);
+        fill(&peers.dashmap, keys, values);
+        fill(&peers.papaya, keys, values);
+        fill(&peers.published, keys, values);
+        fill(&peers.locked, keys, values);
         peers
     }
 }
@@ -195,8 +196,8 @@ fn node(owners: u32) -> (NodeHandle, Vec<Bytes>) {
     (cluster.node(node), keys)
 }
 
-fn fill(map: &impl Shared, keys: &[Bytes], value: &Bytes) {
-    for key in keys {
+fn fill(map: &impl Shared, keys: &[Bytes], values: &[Bytes]) {
+    for (key, value) in keys.iter().zip(values) {
         map.write(key, value);
     }
 }
@@ -205,7 +206,7 @@ fn fill(map: &impl Shared, keys: &[Bytes], value: &Bytes) {
 #[derive(Clone, Copy)]
 struct Load<'a> {
     keys: &'a [Bytes],
-    value: &'a Bytes,
+    values: &'a [Bytes],
     /// Reads in a hundred operations.
     reads: u64,
     time: Time,
@@ -245,11 +246,12 @@ impl Load<'_> {
         let mut found = 0;
         for operation in 0..OPERATIONS {
             let random = mix((thread * OPERATIONS + operation) as u64);
-            let key = &self.keys[(random >> 32) as usize % self.keys.len()];
+            let index = (random >> 32) as usize % self.keys.len();
+            let key = &self.keys[index];
             if random % 100 < self.reads {
                 found += u64::from(map.read(key).is_some());
             } else {
-                map.write(key, self.value)
+                map.write(key, &self.values[index])
             }
         }
         let elapsed = match self.time {
