@@ -76,11 +76,19 @@ where
     }
 
     fn write(&mut self, key: K, write: LwwWrite<V>) -> Self {
-        let held = self.entries.get(&key);
-        if self.is_past(write.timestamp) || held.is_some_and(|held| *held >= write) {
+        if self.is_past(write.timestamp) {
             return Self::default();
         }
-        self.set(key.clone(), Some(write.clone()));
+        match self.entries.find(&key) {
+            Ok(place) if self.entries.at(place).1 >= write => return Self::default(),
+            Ok(place) => {
+                let held = self.entries.value_mut(place);
+                self.visible -= usize::from(held.value.is_some());
+                *held = write.clone();
+            }
+            Err(place) => _ = self.entries.insert_at(place, key.clone(), write.clone()),
+        }
+        self.visible += usize::from(write.value.is_some());
         Self::of_ascending([(key, write)])
     }
 
