@@ -21,22 +21,22 @@
 mod limits;
 mod network;
 mod queue;
+mod registers;
 
 use bytes::Bytes;
 use crdt::causal::{Dot, VersionVector};
 use crdt::register::MvRegister;
 use crdt::{Lattice as _, ReplicaId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
-use std::ops::Bound;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::driver::codec::{Codec, Postcard};
 pub use limits::{Limits, UnknownNode, UpdateError};
 pub use network::{ConnectedNode, InvalidNodeCount, connected};
 use queue::Queue;
+use registers::Registers;
 
 /// One write, as it is sent to the other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -74,7 +74,8 @@ pub struct Page {
 
 /// One node of the sibling store. The codec `C` encodes its messages.
 ///
-/// A node can be shared between threads without an external lock. No method waits for another node.
+/// A node can be shared between threads without an external lock, and reads run in parallel. No
+/// method waits for another node.
 ///
 /// **Clocks.** The node's own entry in [`clock`](Self::clock) counts its writes to all keys. A new
 /// version's vector clock is the join of the clocks of the versions it replaces, with the node's
@@ -109,14 +110,14 @@ pub struct Node<C = Postcard> {
     id: usize,
     nodes: usize,
     limits: Limits,
-    state: Mutex<State>,
+    state: RwLock<State>,
     codec: PhantomData<fn() -> C>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     clock: VersionVector,
-    registers: BTreeMap<String, MvRegister<Bytes>>,
+    registers: Registers,
     /// As they came.
     incoming: Queue,
     /// Encoded when they were written, so that what cannot be sent is not written.
@@ -171,7 +172,7 @@ impl<C: Codec<Update>> Node<C> {
             id: node_id,
             nodes: total_nodes,
             limits,
-            state: Mutex::default(),
+            state: RwLock::default(),
             codec: PhantomData,
         })
     }
@@ -197,7 +198,7 @@ impl<C: Codec<Update>> Node<C> {
             self.limits.check_message(&message)?;
             let update: Update = C::decode(&message)?;
             if let Some(&made @ 1..) = update.vector_clock.get(self.id) {
-                self.state()
+                self.state_mut()
                     .clock
                     .raise(Dot::new(self.replica(self.id), made));
             }
@@ -232,7 +233,7 @@ impl<C: Codec<Update>> Node<C> {
         send: impl FnOnce(&Update, &mut Queue) -> Result<T, UpdateError>,
     ) -> Result<T, UpdateError> {
         self.limits.check_content(&key, &value)?;
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let held = state.registers.get(&key).map(MvRegister::clock);
         let mut clock = held.unwrap_or_default();
         let own = self.replica(self.id);
@@ -246,7 +247,7 @@ impl<C: Codec<Update>> Node<C> {
         };
         let sent = send(&update, &mut state.outgoing)?;
         state.clock.raise(event);
-        let register = state.registers.entry(update.key).or_default();
+        let register = state.registers.entry(&update.key);
         let _delta = register.write_at(clock, update.value);
         Ok(sent)
     }
@@ -256,22 +257,25 @@ impl<C: Codec<Update>> Node<C> {
     ///
     /// This method copies the values. [`versions`](Self::versions) avoids the copy.
     pub fn get(&self, key: &str) -> Vec<(Vec<u8>, Vec<usize>)> {
-        let versions = self.versions(key).into_iter();
         let narrow = |entry: u64| usize::try_from(entry).unwrap_or(usize::MAX);
-        versions
-            .map(|(value, clock)| (value.to_vec(), clock.into_iter().map(narrow).collect()))
-            .collect()
+        self.map_versions(key, |value, clock| {
+            (value.to_vec(), self.counters(clock).map(narrow).collect())
+        })
     }
 
     /// Returns all concurrent versions of `key`, each with its vector clock, without copying the
     /// values.
     pub fn versions(&self, key: &str) -> Vec<(Bytes, Vec<u64>)> {
+        self.map_versions(key, |value, clock| (value.clone(), self.entries(clock)))
+    }
+
+    fn map_versions<T>(&self, key: &str, map: impl Fn(&Bytes, &VersionVector) -> T) -> Vec<T> {
         let state = self.state();
-        let register = state.registers.get(key).into_iter();
-        register
-            .flat_map(MvRegister::versions)
-            .map(|version| (version.value().clone(), self.entries(version.clock())))
-            .collect()
+        let Some(register) = state.registers.get(key) else {
+            return Vec::new();
+        };
+        let versions = register.versions();
+        versions.map(|it| map(it.value(), it.clock())).collect()
     }
 
     /// Applies an update from another node. Returns `true` if the update added a new version.
@@ -320,7 +324,7 @@ impl<C: Codec<Update>> Node<C> {
         if clock.is_empty() {
             return Err(UpdateError::Empty);
         }
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let own = self.replica(self.id);
         let claimed = clock.counter(own);
         let made = state.clock.counter(own);
@@ -330,7 +334,7 @@ impl<C: Codec<Update>> Node<C> {
         if let Some(register) = state.registers.get(&update.key) {
             self.check_versions(register, &clock, &update.value)?;
         }
-        let register = state.registers.entry(update.key).or_default();
+        let register = state.registers.entry(&update.key);
         let conflicts = register.conflicting_clocks().count();
         let is_new = !register.write_at(clock.clone(), update.value).is_empty();
         // An update that replaces both values of a conflict leaves fewer.
@@ -375,7 +379,7 @@ impl<C: Codec<Update>> Node<C> {
     /// then not queued, and the caller may deliver it again later.
     pub fn deliver(&self, message: Vec<u8>) -> Result<(), UpdateError> {
         self.limits.check_message(&message)?;
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let size = message.len();
         state.incoming.check_room(size, &self.limits, "processed")?;
         state.incoming.push(message);
@@ -389,7 +393,7 @@ impl<C: Codec<Update>> Node<C> {
         // Those that are delivered meanwhile wait for the next call, or this one may never end.
         let waiting = self.state().incoming.len();
         for _ in 0..waiting {
-            let Some(message) = self.state().incoming.pop() else {
+            let Some(message) = self.state_mut().incoming.pop() else {
                 break;
             };
             let received = C::decode(&message)
@@ -409,7 +413,7 @@ impl<C: Codec<Update>> Node<C> {
     /// The caller must deliver each message to every other node. Messages may be reordered and
     /// duplicated.
     pub fn take_messages(&self) -> Vec<Vec<u8>> {
-        self.state().outgoing.take()
+        self.state_mut().outgoing.take()
     }
 
     /// Encodes every stored version as a message, for example to update a node that has missed
@@ -435,14 +439,13 @@ impl<C: Codec<Update>> Node<C> {
     /// Fails if the codec cannot encode a version that was added with [`receive`](Self::receive).
     pub fn messages_after(&self, key: Option<&str>, max_bytes: usize) -> Result<Page, UpdateError> {
         let state = self.state();
-        let after = key.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut rest = state.registers.range::<str, _>((after, Bound::Unbounded));
+        let mut rest = state.registers.after(key);
         let mut messages = Vec::new();
         let mut bytes = 0_usize;
         while let Some((key, register)) = rest.next() {
             for version in register.versions() {
                 let message = C::encode(&Update {
-                    key: key.clone(),
+                    key: key.to_owned(),
                     value: version.value().clone(),
                     vector_clock: self.entries(version.clock()),
                 })?;
@@ -450,7 +453,7 @@ impl<C: Codec<Update>> Node<C> {
                 messages.push(message);
             }
             if bytes >= max_bytes {
-                let last_key = rest.next().map(|_| key.clone());
+                let last_key = rest.next().map(|_| key.to_owned());
                 return Ok(Page { messages, last_key });
             }
         }
@@ -479,14 +482,19 @@ impl<C: Codec<Update>> Node<C> {
     }
 
     fn entries(&self, clock: &VersionVector) -> Vec<u64> {
-        let nodes = 0..self.nodes;
-        nodes
-            .map(|node| clock.counter(self.replica(node)))
-            .collect()
+        self.counters(clock).collect()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn counters(&self, clock: &VersionVector) -> impl Iterator<Item = u64> {
+        (0..self.nodes).map(|node| clock.counter(self.replica(node)))
+    }
+
+    fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -159,10 +159,10 @@ impl fmt::Debug for ConnectedNode {
 /// Returns one update for each version that `node` stores.
 fn updates(node: &Node) -> Vec<Update> {
     let state = node.state();
-    let registers = state.registers.iter();
+    let registers = state.registers.after(None);
     let updates = registers.flat_map(|(key, register)| {
         register.versions().map(|version| Update {
-            key: key.clone(),
+            key: key.to_owned(),
             value: version.value().clone(),
             vector_clock: node.entries(version.clock()),
         })
