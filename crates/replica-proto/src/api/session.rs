@@ -2,13 +2,14 @@
 
 pub(crate) mod epochs;
 mod keys;
+mod positions;
 
 use crdt::causal::CausalContext;
 use crdt::{Lattice as _, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 use crate::api::{Command, Floor, Level, Outcome, PartitionId, Placement, Request};
+use positions::Positions;
 
 /// The session guarantees that a [`Session`] enforces. All four are enabled by default.
 ///
@@ -79,14 +80,7 @@ pub struct Token {
     written: Timestamp,
     /// A partition in which the session depends on no write has no entry. The entries from
     /// [`keys::FIRST`] on stand for keys.
-    partitions: BTreeMap<PartitionId, Position>,
-}
-
-/// What a session has seen of one partition.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-struct Position {
-    read: CausalContext,
-    written: CausalContext,
+    partitions: Positions,
 }
 
 /// The error returned when a session token exceeds its size limit. See
@@ -155,13 +149,14 @@ impl Token {
     pub fn join(&mut self, other: &Self) {
         self.read = self.read.max(other.read);
         self.written = self.written.max(other.written);
-        for (partition, theirs) in &other.partitions {
+        for (partition, theirs) in other.partitions.iter() {
             if keys::OF_KEYS.contains(partition) && !self.has_room_for_keys() {
                 break;
             }
-            let mine = self.partitions.entry(*partition).or_default();
-            mine.read.join(&theirs.read);
-            mine.written.join(&theirs.written);
+            self.partitions.change(*partition, |mine| {
+                mine.read.join(&theirs.read);
+                mine.written.join(&theirs.written);
+            });
         }
     }
 
@@ -181,23 +176,13 @@ impl Token {
     /// The token keeps its timestamps, because the session's later writes must still exceed them.
     pub fn prune(&mut self, partition: PartitionId, events: &CausalContext) {
         let keys = self.partitions.range(keys::of_partition(partition));
-        for entry in keys.map(|(entry, _)| *entry).collect::<Vec<_>>() {
-            self.prune_entry(entry, events);
-        }
-        self.prune_entry(partition, events);
-    }
-
-    fn prune_entry(&mut self, partition: PartitionId, events: &CausalContext) {
-        let Some(position) = self.partitions.get_mut(&partition) else {
-            return;
-        };
-        for seen in [&mut position.read, &mut position.written] {
-            if !seen.is_empty() {
-                *seen = seen.difference(events);
-            }
-        }
-        if position.read.is_empty() && position.written.is_empty() {
-            self.partitions.remove(&partition);
+        let entries = keys.chain(self.partitions.get_key_value(&partition));
+        let affected = entries.filter(|(_, position)| position.intersects(events));
+        for entry in affected.map(|(entry, _)| *entry).collect::<Vec<_>>() {
+            self.partitions.change(entry, |position| {
+                position.read = position.read.difference(events);
+                position.written = position.written.difference(events);
+            });
         }
     }
 
@@ -211,14 +196,7 @@ impl Token {
     /// Returns the size of this token, as the number of ranges of consecutive dots (write IDs) that
     /// it holds. [`Session::with_max_ranges`] sets the limit for this number.
     pub fn range_count(&self) -> usize {
-        let positions = self.partitions.range(keys::OF_PARTITIONS);
-        positions.map(|(_, position)| position.range_count()).sum()
-    }
-}
-
-impl Position {
-    fn range_count(&self) -> usize {
-        self.read.range_count() + self.written.range_count()
+        self.partitions.partition_ranges()
     }
 }
 
@@ -381,12 +359,13 @@ impl Session {
         *time = seen.time.max(*time);
         // Stable writes would be pruned again at once.
         if !stable.includes(&seen.context) {
-            let position = self.token.partitions.entry(partition).or_default();
-            if is_write {
-                position.written.join(&seen.context);
-            } else {
-                position.read.join(&seen.context);
-            }
+            self.token.partitions.change(partition, |position| {
+                if is_write {
+                    position.written.join(&seen.context);
+                } else {
+                    position.read.join(&seen.context);
+                }
+            });
         }
         self.token.prune(partition, stable);
         self.check_size()

@@ -4,8 +4,8 @@
 //! carry such an entry along, and ignore it. An entry only states a fact about its dots, so no
 //! later request invalidates it. Without the entry, the dots count for the whole partition.
 
-use crdt::Lattice as _;
 use crdt::causal::{CausalContext, Cell};
+use crdt::Lattice as _;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::{RangeFrom, RangeInclusive, RangeTo};
 use twox_hash::XxHash3_64;
@@ -41,9 +41,16 @@ fn of_key(partition: PartitionId, key: &[u8]) -> PartitionId {
 }
 
 impl Token {
-    pub(super) fn has_room_for_keys(&self) -> bool {
-        let entries = self.partitions.range(OF_KEYS);
-        entries.map(|(_, it)| it.range_count()).sum::<usize>() < MAX_RANGES
+    pub(super) const fn has_room_for_keys(&self) -> bool {
+        self.partitions.key_ranges() < MAX_RANGES
+    }
+
+    /// Records that the writes `dots` have changed `key`.
+    fn note_key(&mut self, partition: PartitionId, key: &[u8], dots: &CausalContext) {
+        self.make_room_for_key(partition);
+        self.partitions.change(of_key(partition, key), |position| {
+            _ = position.written.join(dots)
+        });
     }
 
     /// Drops entries until one for a key in `partition` fits.
@@ -57,23 +64,24 @@ impl Token {
             let Some((&entry, _)) = later.chain(self.partitions.range(OF_KEYS)).next() else {
                 return;
             };
-            self.partitions.remove(&entry);
+            self.partitions.remove(entry);
         }
     }
 
     /// Removes from `context` the writes that are known to have changed other keys than `key`.
     pub(super) fn without_other_keys(
         &self,
-        mut context: CausalContext,
+        context: CausalContext,
         partition: PartitionId,
         key: &[u8],
     ) -> CausalContext {
-        for (entry, position) in self.partitions.range(of_partition(partition)) {
-            if *entry != of_key(partition, key) {
-                context = context.difference(&position.written);
-            }
+        if context.is_empty() {
+            return context;
         }
-        context
+        let own = of_key(partition, key);
+        let entries = self.partitions.range(of_partition(partition));
+        let others = entries.filter(|(entry, _)| **entry != own);
+        context.difference(&others.flat_map(|(_, it)| it.written.ranges()).collect())
     }
 }
 
@@ -94,9 +102,7 @@ impl Session {
         key: &[u8],
         outcome: &Outcome<C>,
     ) -> Result<(), TokenTooLarge> {
-        // Single dots take more ranges than a whole causal context.
-        let has_room = self.token.range_count() < self.max_ranges / 2;
-        if !C::PROVES_ITSELF || !has_room {
+        if !C::PROVES_ITSELF || !self.has_room_for_dots() {
             return self.note(key, outcome);
         }
         // A replica that has seen the winning write holds that write or a later one.
@@ -119,12 +125,15 @@ impl Session {
             seen.context = epochs::only(&seen.context).joined(&dots);
         }
         if !outcome.stable().includes(&dots) {
-            let partition = self.placement.partition_of(key);
-            self.token.make_room_for_key(partition);
-            let entry = of_key(partition, key);
-            let position = self.token.partitions.entry(entry).or_default();
-            position.written.join(&dots);
+            self.token
+                .note_key(self.placement.partition_of(key), key, &dots);
         }
         self.note_seen(key, &seen, outcome.stable(), outcome.is_write())
+    }
+
+    /// Returns whether the session records single dots, which take more ranges than a whole causal
+    /// context.
+    pub(crate) fn has_room_for_dots(&self) -> bool {
+        self.token.range_count() < self.max_ranges / 2
     }
 }
