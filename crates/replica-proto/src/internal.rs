@@ -1,14 +1,15 @@
-//! What `replica` and `replica-sim` need beyond the public API. Any release may change it.
+//! What our other crates need beyond the public API. Any release may change it.
 //!
 //! Each trait exposes private methods of one public type under their own names. The methods are
 //! documented where they are defined.
 
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::api::{Config, NodeId, PartitionId, Policy, RequestError};
+use crate::api::{Config, Level, NodeId, Outcome, PartitionId, Policy, RequestError, Session};
 use crate::layout::{Change, Layout, LayoutStatus, Quorums};
-use crate::protocol::{Envelope, Now, Partition, Ready, StandIn};
+use crate::protocol::{Envelope, Node, Now, Partition, Ready, StandIn};
 
 pub use crate::api::identity::position_of;
 pub use crate::layout::assignment::{Assignment, ReplicaSet, Seat};
@@ -18,6 +19,7 @@ pub use crate::protocol::message::batches::{BatchKind, batch_kind, extend_batch}
 pub use crate::protocol::message::is_bulk;
 pub use crate::protocol::node::copy_pace::CopyPace;
 pub use crate::protocol::node::replication::is_for_stand_in;
+pub use crate::protocol::partition::local_reads::Committed;
 pub use crate::protocol::partition::seats::Placing;
 pub use crate::storage::memory::{Entries, apply};
 
@@ -91,6 +93,22 @@ expose!(trait PartitionInternals<P> for Partition<P> {
     fn forget_requests(self: &mut Self);
 });
 
+expose!(trait LocalReads<P> for Partition<P> {
+    fn replicas_for_read(self: &Self, key: &[u8], level: Level) -> Option<usize>;
+    fn peer_ids(self: &Self) -> &[NodeId];
+    fn would_reply_to(self: &Self, coordinator: &Self) -> bool;
+    fn agreed_outcome(
+        self: &Self, key: &Bytes, level: Level, replicas: usize
+    ) -> Option<Outcome<P::Cell>>;
+    fn read_in_session(
+        self: &Self, key: &[u8], session: &mut Session, committed: Committed
+    ) -> Option<&P::Cell>;
+});
+
+expose!(trait NodeInternals<P> for Node<P> {
+    fn changed_unsaved_keys(self: &Self) -> impl Iterator<Item = &Bytes>;
+});
+
 #[cfg(feature = "sim")]
 expose!(trait SimulatedPartition<P> for Partition<P> {
     fn lead_over_physical_ms(self: &Self) -> u64;
@@ -98,7 +116,7 @@ expose!(trait SimulatedPartition<P> for Partition<P> {
 });
 
 #[cfg(feature = "sim")]
-expose!(trait SimulatedNode<P> for crate::protocol::Node<P> {
+expose!(trait SimulatedNode<P> for Node<P> {
     fn layout_partition(self: &Self) -> Option<&Partition<impl Policy>>;
     fn held_messages(self: &Self) -> impl Iterator<Item = &crate::protocol::MessageOf<P>>;
     fn set_least_room(self: &mut Self, bytes: Option<usize>);

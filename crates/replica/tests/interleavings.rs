@@ -15,8 +15,8 @@
 use bytes::Bytes;
 use replica::driver::SubscriptionError;
 use replica::{
-    Cluster, Command, Guarantees, Level, NodeHandle, NodeId, Outcome, Request, RequestError,
-    Session,
+    CausalStore, Cluster, Command, Guarantees, Level, MajorityStore, NodeHandle, NodeId, Outcome,
+    Request, RequestError, Session,
 };
 use shuttle::scheduler::{PctScheduler, RandomScheduler};
 use shuttle::{Config, MaxSteps, Runner, thread};
@@ -84,6 +84,44 @@ fn two_writers_and_a_reader_are_all_answered_and_the_reader_never_goes_back() {
         for node in cluster.nodes() {
             assert_eq!(get(&node, "k"), end, "at {node:?}");
         }
+    });
+}
+
+#[test]
+fn majority_read_finds_an_acknowledged_write_while_its_coordinator_loses_its_data() {
+    explore(|| {
+        let store = MajorityStore::from(cluster());
+        // Node 3 misses the write, so it agrees with node 1 once that is empty.
+        store.partition(&[1, 2], &[3]);
+        assert_eq!(store.node(1).insert("k", "v"), Ok(()));
+        let readers = [2, 3].map(|node| {
+            let node = store.node(node);
+            thread::spawn(move || node.get("k"))
+        });
+        store.fail(1);
+        assert_eq!(store.recover(1), Ok(()));
+        store.heal();
+        for reader in readers {
+            let read = reader.join().expect("it is answered");
+            assert_ne!(read, Ok(None));
+        }
+    });
+}
+
+#[test]
+fn session_reads_its_write_through_any_node_beside_another_writer() {
+    explore(|| {
+        let store = CausalStore::from(cluster());
+        let other = store.node(2);
+        let writer = thread::spawn(move || assert!(put(&other, "other", "v").is_ok()));
+        let mut session = store.session();
+        for value in ["old", "new"] {
+            assert_eq!(session.put(&store.node(1), "k", value), Ok(()));
+            for node in [3, 2, 1] {
+                assert_eq!(session.get(&store.node(node), "k"), Ok(Some(value.into())));
+            }
+        }
+        writer.join().expect("its write succeeds");
     });
 }
 

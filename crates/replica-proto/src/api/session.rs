@@ -186,6 +186,18 @@ impl Token {
         }
     }
 
+    /// Iterates over what the session has read and written in `partition`, of any key.
+    pub(crate) fn seen_in(&self, partition: PartitionId) -> impl Iterator<Item = &CausalContext> {
+        let position = self.partitions.get(&partition).into_iter();
+        position.flat_map(|position| [&position.read, &position.written])
+    }
+
+    /// Returns whether the session's reads in `partition` depend on all epochs up to `epoch`.
+    pub(crate) fn has_read_epoch(&self, partition: PartitionId, epoch: u32) -> bool {
+        let position = || self.partitions.get(&partition);
+        epoch == 0 || position().is_some_and(|position| epochs::are_in(&position.read, epoch))
+    }
+
     /// Returns the partitions in which this token depends on writes, in ascending order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.partitions

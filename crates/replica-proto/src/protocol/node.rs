@@ -229,6 +229,12 @@ impl<P: Policy> Node<P> {
         self.partitions.values().map(Partition::unsaved_keys).sum()
     }
 
+    /// Iterates over the keys whose changes [`take_batches`](Self::take_batches) would encode.
+    pub(crate) fn changed_unsaved_keys(&self) -> impl Iterator<Item = &bytes::Bytes> {
+        let partitions = self.partitions.values();
+        partitions.flat_map(Partition::changed_unsaved_keys)
+    }
+
     /// Takes the pending state changes and outputs of all partitions. The driver must make the
     /// changes durable before it sends the outputs. If the layout's batch fails, the driver MUST
     /// NOT commit the other batches; see [`open`](Self::open).

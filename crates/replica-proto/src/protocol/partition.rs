@@ -58,6 +58,7 @@ mod flow;
 mod gc;
 mod inspect;
 mod lifecycle;
+pub(crate) mod local_reads;
 mod local_state;
 mod membership;
 mod persistence;

@@ -16,6 +16,7 @@ mod documents;
 mod elements;
 mod gossips;
 mod linearizable;
+mod local_reads;
 mod majority;
 mod recorder;
 mod requests;

@@ -13,6 +13,7 @@ mod latency;
 mod layouts;
 mod links;
 mod machine;
+mod reads;
 mod requests;
 mod shard;
 mod stand_ins;
@@ -46,8 +47,9 @@ use replica_proto::protocol::{Partition, State, Status};
 /// can reach its quorum without that node. One background thread handles timeouts, anti-entropy and
 /// state transfers to recovering nodes.
 ///
-/// Each partition on each node has its own lock, and the default is one partition. If several
-/// threads write, configure about ten partitions per thread:
+/// Each partition on each node has its own lock, and the default is one partition. Reads share the
+/// lock while the replicas agree and the network has no faults. If several threads write, configure
+/// about ten partitions per thread:
 ///
 /// ```
 /// use replica::Cluster;

@@ -178,6 +178,11 @@ impl CausalSession {
     /// Fails if no replica that has the writes this session depends on replies before the timeout,
     /// or if the session token is over its size limit.
     pub fn get(&mut self, node: &NodeHandle, key: &str) -> Result<Option<Bytes>, SessionError> {
+        if self.level == Level::One
+            && let Some(value) = node.get_in_session(key.as_bytes(), &mut self.session)
+        {
+            return Ok(Some(value));
+        }
         let outcome = self.execute(node, Command::get(bytes_of(key)))?;
         Ok(outcome.value().cloned())
     }

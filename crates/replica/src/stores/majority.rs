@@ -216,8 +216,8 @@ impl MajorityNode {
     /// # Errors
     /// Fails if no majority replies, this node is not serving, or the value is not valid UTF-8.
     pub fn get(&self, key: &str) -> Result<Option<String>, MajorityError> {
-        let outcome = self.execute(Command::get(bytes_of(key)))?;
-        let text = outcome.value().map(|it| String::from_utf8(it.to_vec()));
+        let text = |value: &[u8]| String::from_utf8(value.to_vec());
+        let text = self.node.get(key.as_bytes(), Level::Quorum, text)?;
         text.transpose().map_err(|_| MajorityError::NotUtf8)
     }
 

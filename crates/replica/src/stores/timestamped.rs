@@ -1,6 +1,5 @@
 //! The timestamped store: the caller's timestamps decide, each key on `K` of the nodes.
 
-use bytes::Bytes;
 use crdt::Timestamp;
 
 use super::bytes_of;
@@ -231,10 +230,12 @@ impl TimestampedNode {
             ReadMode::ReadOptimised if self.node.has_layout_changed() => Level::Quorum,
             ReadMode::ReadOptimised => Level::One,
         };
-        let request = Request::new(Command::get(bytes_of(key)), level);
-        let outcome = self.node.execute(request)?;
-        let text = |value: &Bytes| String::from_utf8_lossy(value).into_owned();
-        Ok(outcome.value().map(text))
+        // The lossy conversion alone would check the bytes one at a time.
+        self.node
+            .get(key.as_bytes(), level, |value| match str::from_utf8(value) {
+                Ok(text) => text.to_owned(),
+                Err(_) => String::from_utf8_lossy(value).into_owned(),
+            })
     }
 
     fn write(&self, command: Command) -> Result<Outcome, RequestError> {

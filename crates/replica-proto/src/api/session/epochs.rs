@@ -20,6 +20,11 @@ pub(crate) fn up_to(last: u32) -> CausalContext {
     range.into_iter().collect()
 }
 
+/// Returns whether `context` has all epochs up to `last`.
+pub(super) fn are_in(context: &CausalContext, last: u32) -> bool {
+    context.includes_prefix(WRITER, last.into())
+}
+
 /// Returns only the epochs of `context`.
 pub(super) fn only(context: &CausalContext) -> CausalContext {
     context.ranges().filter(|it| it.replica == WRITER).collect()

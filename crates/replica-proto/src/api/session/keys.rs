@@ -5,7 +5,7 @@
 //! later request invalidates it. Without the entry, the dots count for the whole partition.
 
 use crdt::causal::{CausalContext, Cell};
-use crdt::Lattice as _;
+use crdt::{Lattice as _, Timestamp};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::{RangeFrom, RangeInclusive, RangeTo};
 use twox_hash::XxHash3_64;
@@ -135,5 +135,26 @@ impl Session {
     /// context.
     pub(crate) fn has_room_for_dots(&self) -> bool {
         self.token.range_count() < self.max_ranges / 2
+    }
+
+    /// Records that a read of `key` has found the last-writer-wins value `cell`, written at `time`.
+    /// Removes nothing from the token.
+    pub(crate) fn note_value(
+        &mut self,
+        partition: PartitionId,
+        key: &[u8],
+        cell: &impl Cell,
+        time: Timestamp,
+        stable: &CausalContext,
+    ) {
+        self.token.read = time.max(self.token.read);
+        if cell.dots().all(|dot| stable.contains(dot)) {
+            return;
+        }
+        let dots = cell.dots().collect();
+        self.token.note_key(partition, key, &dots);
+        self.token
+            .partitions
+            .change(partition, |position| _ = position.read.join(&dots));
     }
 }

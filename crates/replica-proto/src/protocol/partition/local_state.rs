@@ -376,6 +376,10 @@ impl<P: Policy> LocalState<P> {
         self.journal.key_count()
     }
 
+    pub(super) fn changed_unsaved_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.journal.changed_keys()
+    }
+
     /// Takes the record of the changes since the previous call.
     pub(super) fn take_unsaved(&mut self) -> Unsaved {
         self.journal.take()

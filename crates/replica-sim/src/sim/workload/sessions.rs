@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rand::RngExt as _;
 
 use super::recorder::{Recorder, call_of};
-use super::{Kind, Names, Task, Workload};
+use super::{Kind, Names, Task, Workload, local_reads};
 use crate::check::sessions::Guarantee;
 use crate::check::{self, SessionId, Version};
 use crate::sim::player;
@@ -23,6 +23,8 @@ pub(in crate::sim) struct Sessions {
     guarantees: Guarantees,
     /// The index of the first client of the liveness check.
     first_late: Option<usize>,
+    /// How the local reads that a driver would have made differ from requests.
+    differences: Vec<String>,
 }
 
 /// A client with its session: one operation at a time.
@@ -87,6 +89,15 @@ impl Sessions {
         Some(at)
     }
 
+    fn try_local_read(&mut self, simulation: &Simulation, task: &Task, client: usize) {
+        let node = simulation.node(task.node);
+        if let Some(partition) = node.and_then(|node| node.partition_for(&task.key)) {
+            let session = &self.sessions[client].session;
+            self.differences
+                .extend(local_reads::compare(partition, &task.key, session).err());
+        }
+    }
+
     /// Draws the level of an operation.
     fn level(&self, simulation: &mut Simulation, is_read: bool) -> Level {
         if self.mixes {
@@ -116,6 +127,9 @@ impl Workload<Lww> for Sessions {
         };
         let Some(at) = at else { return };
         self.sessions[at].is_busy = true;
+        if self.is_per_key && task.is_read() {
+            self.try_local_read(simulation, &task, at);
+        }
         let request = self.sessions[at].session.request(task.command(), level);
         self.recorder
             .send(simulation, &task, at, request, call_of(&task));
@@ -177,10 +191,11 @@ impl Workload<Lww> for Sessions {
         ];
         let promised = promised.into_iter().filter(|(is_asked, _)| *is_asked);
         let promised: Vec<Guarantee> = promised.map(|(_, guarantee)| guarantee).collect();
-        match check::sessions::check_only(&self.recorder.history, &promised) {
-            Ok(()) => Vec::new(),
-            Err(found) => vec![found.to_string()],
+        let mut violations = std::mem::take(&mut self.differences);
+        if let Err(found) = check::sessions::check_only(&self.recorder.history, &promised) {
+            violations.push(found.to_string());
         }
+        violations
     }
 
     fn tally(&self, _: &Simulation) -> (usize, usize) {

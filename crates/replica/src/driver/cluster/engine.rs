@@ -121,6 +121,10 @@ impl<P: Policy> Engine<P> {
         self.config.placement()
     }
 
+    pub(super) const fn has_latency(&self) -> bool {
+        self.latency.is_some()
+    }
+
     /// Iterates over all nodes that were ever members, in ascending order of ID.
     pub(super) fn machines(&self) -> impl Iterator<Item = &Machine<P>> {
         self.machines.iter().filter_map(|slot| Some(&**slot.get()?))

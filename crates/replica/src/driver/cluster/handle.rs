@@ -10,7 +10,11 @@ use std::sync::Arc;
 
 use super::Inner;
 use super::subscription::Subscription;
-use replica_proto::api::{Lww, NodeId, Outcome, PartitionId, Policy, Request, RequestError, Token};
+use replica_proto::api::{
+    Command, Level, Lww, NodeId, Outcome, PartitionId, Policy, Request, RequestError, Session,
+    StoredCell, Token,
+};
+use replica_proto::internal::{Committed, LocalReads as _};
 use replica_proto::protocol::{Explanation, Partition};
 
 /// A client handle to one node of a [`Cluster`](super::Cluster).
@@ -173,6 +177,46 @@ impl NodeHandle {
     /// Fails if the node is down or recovering.
     pub fn read_local(&self, key: &[u8]) -> Result<Option<Bytes>, RequestError> {
         self.see_local(key, |p| p.read_local(key))
+    }
+
+    /// Reads the value of `key` at `level`, and converts it with `convert`.
+    pub(crate) fn get<T>(
+        &self,
+        key: &[u8],
+        level: Level,
+        convert: impl Fn(&[u8]) -> T,
+    ) -> Result<Option<T>, RequestError> {
+        let convert = |value: Option<&Bytes>| value.map(|value| convert(value));
+        let agreed = self.see_agreed(key, level, |own| {
+            Some(convert(
+                own.replica().map().get(key).and_then(StoredCell::value),
+            ))
+        });
+        if let Some(value) = agreed {
+            return Ok(value);
+        }
+        let get = Command::get(Bytes::copy_from_slice(key));
+        Ok(convert(self.execute(Request::new(get, level))?.value()))
+    }
+
+    /// Returns the value of `key` and records it in `session`, if this node needs no request for a
+    /// read at level `One`.
+    pub(crate) fn get_in_session(&self, key: &[u8], session: &mut Session) -> Option<Bytes> {
+        self.see_agreed(key, Level::One, |own| {
+            let cell = own.read_in_session(key, session, Committed::All)?;
+            cell.value().cloned()
+        })
+    }
+
+    fn see_agreed<T>(
+        &self,
+        key: &[u8],
+        level: Level,
+        see: impl FnOnce(&Partition) -> Option<T>,
+    ) -> Option<T> {
+        let engine = &self.inner.engine;
+        let shard = engine.shard(self.node, engine.placement().partition_of(key))?;
+        engine.see_agreed(shard, key, level, |own, _| see(own))
     }
 }
 

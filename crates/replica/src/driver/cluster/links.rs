@@ -56,7 +56,7 @@ impl Links {
 
     /// Draws whether one message is lost. Takes no lock while the loss rate is 0.
     pub(super) fn draw_loss(&self) -> bool {
-        let rate = f64::from_bits(self.loss.load(Ordering::Acquire));
+        let rate = self.loss_rate();
         rate > 0.0 && lock(&self.rng).random_bool(rate)
     }
 
@@ -67,6 +67,15 @@ impl Links {
         }
         self.loss.store(rate.to_bits(), Ordering::Release);
         Ok(())
+    }
+
+    /// Returns whether any message could be lost.
+    pub(super) fn has_faults(&self) -> bool {
+        self.has_cuts.load(Ordering::Acquire) || self.loss_rate() > 0.0
+    }
+
+    fn loss_rate(&self) -> f64 {
+        f64::from_bits(self.loss.load(Ordering::Acquire))
     }
 
     /// Whether nothing gets through from one node to another.

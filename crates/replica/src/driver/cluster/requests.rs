@@ -10,7 +10,7 @@ use crate::driver::threading::Moment;
 use replica_proto::api::{
     Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId,
 };
-use replica_proto::internal::ErrorInternals as _;
+use replica_proto::internal::{ErrorInternals as _, LocalReads as _};
 
 impl<P: Policy> Engine<P> {
     /// Runs a request at `node`, or at a replica of the key if `node` is none, and waits for the
@@ -114,6 +114,13 @@ impl<P: Policy> Engine<P> {
             {
                 return ControlFlow::Break(answer);
             }
+        } else if let Command::Get { key } = &request.command
+            && request.floor.is_bottom()
+            && let Some(outcome) = self.see_agreed(shard, key, request.level, |own, replicas| {
+                own.agreed_outcome(key, request.level, replicas)
+            })
+        {
+            return ControlFlow::Break(Ok(outcome));
         }
         let is_write = request.command.is_write();
         let mut work = Work::default();

@@ -230,6 +230,11 @@ impl<P: Policy> Shard<P> {
         }
     }
 
+    /// Takes the lock for reading if that needs no waiting, so the caller may hold another lock.
+    pub(super) fn try_look(&self) -> Option<RwLockReadGuard<'_, ShardState<P>>> {
+        self.state.try_read().ok()
+    }
+
     /// Puts a message into the inbox. If the node is no longer busy, takes all queued messages.
     pub(super) fn leave(&self, delivery: Delivery<P::Cell>) -> Vec<Delivery<P::Cell>> {
         let bytes = delivery.bytes::<P>();

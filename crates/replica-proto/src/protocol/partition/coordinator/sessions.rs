@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use crdt::causal::CausalContext;
 use std::sync::Arc;
 
 use crate::api::session::epochs;
@@ -13,19 +14,22 @@ pub(crate) fn check_nothing_lost<P: Policy>(
     cx: &Context<P>,
     floor: &Floor,
 ) -> Result<(), RequestError> {
-    let had_no_loss = cx.members.retired().is_empty() && cx.local.replica().closed().is_empty();
-    if had_no_loss || floor.context.is_empty() {
-        return Ok(());
-    }
-    let lost = cx.lost_of(&floor.context);
-    if lost.is_empty() {
-        Ok(())
-    } else {
-        Err(RequestError::SessionLost {
+    match lost(cx, &floor.context) {
+        None => Ok(()),
+        Some(lost) => Err(RequestError::SessionLost {
             partition: cx.config.partition,
             lost: Box::new(lost),
-        })
+        }),
     }
+}
+
+/// Returns the permanently lost events of `context`, if it has any.
+pub(crate) fn lost<P: Policy>(cx: &Context<P>, context: &CausalContext) -> Option<CausalContext> {
+    let had_no_loss = cx.members.retired().is_empty() && cx.local.replica().closed().is_empty();
+    if had_no_loss || context.is_empty() {
+        return None;
+    }
+    Some(cx.lost_of(context)).filter(|lost| !lost.is_empty())
 }
 
 /// Returns whether the local state of `key` includes all dependencies of the session.

@@ -35,6 +35,8 @@ pub(super) struct Journal {
     /// The numbers of each key's stored deltas. They apply on top of the key's stored cell.
     rows: BTreeMap<Bytes, Vec<u64>>,
     next_row: u64,
+    /// The key of each delta that was added since the last batch.
+    delta_keys: Vec<Bytes>,
     /// The stored ranges of the event log by first dot.
     ranges: BTreeMap<Dot, StoredRange>,
     /// The latest events of each writer, which are not in `unsaved` yet.
@@ -92,6 +94,12 @@ impl Journal {
             .map_or(0, |unsaved| unsaved.keys.len())
     }
 
+    /// Iterates over the keys whose cells have changed since the last batch. A key may repeat.
+    pub(super) fn changed_keys(&self) -> impl Iterator<Item = &Bytes> {
+        let whole = self.unsaved.iter().flat_map(|unsaved| &unsaved.keys);
+        whole.chain(&self.delta_keys)
+    }
+
     /// Records that the whole cell of `key` must be saved. It replaces the key's stored deltas.
     pub(super) fn note_key(&mut self, key: &Bytes) {
         if let Some(unsaved) = &mut self.unsaved {
@@ -117,6 +125,7 @@ impl Journal {
                 .or_default()
                 .push(self.next_row);
             self.next_row += 1;
+            self.delta_keys.push(key.clone());
         }
     }
 
@@ -231,6 +240,7 @@ impl Journal {
 
     pub(super) fn take(&mut self) -> Unsaved {
         self.close_ranges();
+        self.delta_keys = Vec::new();
         match &mut self.unsaved {
             Some(it) => std::mem::replace(it, Unsaved::new(it.keys.hasher().clone())),
             None => Unsaved::default(),

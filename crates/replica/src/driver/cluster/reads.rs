@@ -1,0 +1,56 @@
+//! Completes a read under shared locks, by looking at the replicas instead of sending messages.
+//!
+//! This is the usual case of a quorum read, in which every reply has the coordinator's digest. Such
+//! a read changes nothing. Any other read becomes a request, which also repairs the replicas.
+
+use crdt::causal::live_digest;
+
+use super::engine::Engine;
+use super::shard::Shard;
+use replica_proto::api::{Level, Policy};
+use replica_proto::internal::LocalReads as _;
+use replica_proto::protocol::Partition;
+
+impl<P: Policy> Engine<P> {
+    /// Calls `see` with the partition of `shard` and the number of replicas that `level` needs, if
+    /// that many have the same state of `key`. Returns `None` if the read needs a request.
+    pub(super) fn see_agreed<T>(
+        &self,
+        shard: &Shard<P>,
+        key: &[u8],
+        level: Level,
+        see: impl FnOnce(&Partition<P>, usize) -> Option<T>,
+    ) -> Option<T> {
+        let state = shard.look();
+        let own = state.partition.as_ref()?;
+        let needed = own.replicas_for_read(key, level)?;
+        if needed > 1 && self.agreeing_replicas(own, key)? < needed {
+            return None;
+        }
+        see(own, needed)
+    }
+
+    /// Counts the replicas that have the same state of `key` as `own`, including `own`. A busy one
+    /// does not count. Returns `None` if one differs, or if messages would not arrive at once.
+    fn agreeing_replicas(&self, own: &Partition<P>, key: &[u8]) -> Option<usize> {
+        if self.has_latency() || self.links.has_faults() {
+            return None;
+        }
+        let digest_at = |it: &Partition<P>| it.replica().map().get(key).map_or(0, live_digest);
+        let digest = digest_at(own);
+        let mut agreeing = 1;
+        for peer in own.peer_ids() {
+            let shard = self.shard(*peer, own.config().partition)?;
+            if let Some(state) = shard.try_look()
+                && let Some(other) = state.partition.as_ref()
+                && other.would_reply_to(own)
+            {
+                if digest_at(other) != digest {
+                    return None;
+                }
+                agreeing += 1;
+            }
+        }
+        Some(agreeing)
+    }
+}
