@@ -12,9 +12,11 @@ mod identity;
 mod layouts;
 mod machine;
 mod members;
+mod mismatches;
 mod notices;
 mod outdated;
 mod place;
+mod read;
 mod service;
 mod snapshot;
 mod status;
@@ -29,7 +31,6 @@ mod writers;
 use bytes::Bytes;
 use crdt::Timestamp;
 use crdt::store::{Cut, Interval};
-use replica::api::Floor;
 use replica::{Guarantees, Lww, NodeId, Policy, RequestError, Session};
 use std::fmt;
 use std::marker::PhantomData;
@@ -53,6 +54,7 @@ pub(crate) use {changes::Changes, machine::Single};
 
 use crate::host::Signal;
 use crate::system::unix_ms;
+use read::Reader;
 
 /// A handle to one running node of a cluster whose keys hold values of type `V`.
 ///
@@ -70,6 +72,7 @@ use crate::system::unix_ms;
 /// [sync interval](crate::disk::SyncPolicy::Interval) loses its unsynced writes as in a crash.
 pub struct Node<V: Value = Raw<Lww>> {
     pub(crate) engine: Arc<Engine<V::Policy>>,
+    reader: Arc<Reader<V::Policy>>,
     value: PhantomData<fn() -> V>,
 }
 
@@ -109,8 +112,9 @@ impl Node {
 }
 
 impl<V: Value> Node<V> {
-    const fn new(engine: Arc<Engine<V::Policy>>) -> Self {
+    fn new(engine: Arc<Engine<V::Policy>>) -> Self {
         Self {
+            reader: Arc::new(Reader(Arc::clone(&engine))),
             engine,
             value: PhantomData,
         }
@@ -309,10 +313,18 @@ impl<V: Value> Node<V> {
         key: impl AsRef<[u8]>,
         convert: impl FnOnce(<V::Policy as Policy>::Cell) -> Result<T, Error> + Send + 'a,
     ) -> Call<'a, T> {
-        let key = self::key(key);
-        Call::new(&self.engine, false, |mut call| async move {
-            convert(call.read(key, &Floor::default()).await?.0)
-        })
+        self.read_cell_with(key, |cell, _| convert(cell))
+    }
+
+    /// Reads a key like [`read_cell`](Self::read_cell), and also passes the engine to `convert`.
+    pub(crate) fn read_cell_with<'a, T: 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        convert: impl FnOnce(<V::Policy as Policy>::Cell, &Engine<V::Policy>) -> Result<T, Error>
+        + Send
+        + 'a,
+    ) -> Call<'a, T> {
+        read::call(&self.reader, key.as_ref(), convert)
     }
 
     async fn signal(&self, signal: Signal) -> Result<(), Error> {

@@ -22,7 +22,6 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use replica::api::{Floor, LwwWrite};
 use replica::{Command, Level, Lww, MultiValue, Policy as _, RequestError};
-use std::sync::Arc;
 
 use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 use crate::system::unix_ms;
@@ -128,10 +127,12 @@ impl Node<Majority> {
 impl Node<Timestamped> {
     /// Reads the value with the highest timestamp among the reachable nodes.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<String>> {
-        let engine = Arc::clone(&self.engine);
-        let read = self.read_cell(key, move |cell| {
+        let read = self.read_cell_with(key, |cell, engine| {
             let time = Lww::time_of(&cell).unwrap_or_default();
-            let _too_far_ahead = engine.clock.observe(time, unix_ms());
+            // Most reads can leave the shared clock alone.
+            if time > engine.clock.last() {
+                let _too_far_ahead = engine.clock.observe(time, unix_ms());
+            }
             text(cell.value())
         });
         read.level(self.level())

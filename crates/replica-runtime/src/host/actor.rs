@@ -113,7 +113,8 @@ impl<M: Machine> Actor<M> {
         let timeout_ms = leader(&machine).config().request_timeout_ms;
         let health = Arc::new(Health::default());
         health.publish(&machine, false);
-        let shared = Arc::new(Shared::new(machine));
+        let is_synced = disk.interval().is_none() && disk.waits();
+        let shared = Arc::new(Shared::new(machine, is_synced));
         let (control, signals) = Control::new(Arc::clone(&health));
         let (sender, inbox) = mpsc::channel(limits.inputs);
         let (urgent_sender, urgent) = mpsc::channel(URGENT_MESSAGES);
@@ -312,8 +313,6 @@ impl<M: Machine> Actor<M> {
         let now = now(self.started);
         let shared = Arc::clone(&self.shared);
         let mut machine = shared.write();
-        // A command can change the machine. The end of the batch sets the flag again.
-        shared.set_durable(false);
         for command in mem::take(&mut self.batch.commands) {
             match command {
                 Command::Signal(signal, done) => {
@@ -333,6 +332,9 @@ impl<M: Machine> Actor<M> {
             }
             machine.lead(now);
         }
+        // A command can change the machine. The end of the batch sets the flag again.
+        machine.note_uncommitted(shared.is_durable());
+        shared.set_durable(false);
     }
 
     fn handle_signal(&mut self, machine: &mut M, signal: Signal, now: Now) {

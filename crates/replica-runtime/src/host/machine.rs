@@ -72,6 +72,13 @@ pub trait Machine: Send + Sync + Sized + 'static {
     /// Appends the pending messages and replies to `outputs`.
     fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>);
 
+    /// Remembers which keys the pending changes affect, for readers during their commit. If
+    /// `is_first`, all earlier changes are committed. Only for this crate.
+    #[doc(hidden)]
+    fn note_uncommitted(&mut self, is_first: bool) {
+        let _ = is_first;
+    }
+
     /// Appends the pending changes to `batches`.
     fn take_batches(&mut self, flush: Flush, batches: &mut Batches);
 

@@ -1,10 +1,12 @@
 //! The inbox of an actor, and read access to its state machine.
 
 use replica::{NodeId, RequestError};
+use replica_proto::internal::Committed;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
@@ -12,6 +14,9 @@ use super::{Control, Machine};
 
 /// The capacity of the queue for [urgent](Machine::is_urgent) messages. Further ones use the inbox.
 pub(super) const URGENT_MESSAGES: usize = 256;
+
+/// How long a local read waits for the lock, if the event loop would make it wait for a commit.
+const LOCK_PATIENCE: Duration = Duration::from_micros(200);
 
 /// The capacity of a node's inbox: the queue of client requests and peer messages that wait for its
 /// event loop.
@@ -89,15 +94,18 @@ pub(super) struct Shared<M> {
     queued_requests: AtomicUsize,
     /// Whether everything in `machine` is durable.
     is_durable: AtomicBool,
+    /// Whether every batch with a change waits for the disk.
+    is_synced: bool,
 }
 
 impl<M> Shared<M> {
-    pub(super) const fn new(machine: M) -> Self {
+    pub(super) const fn new(machine: M, is_synced: bool) -> Self {
         Self {
             machine: RwLock::new(machine),
             queued_bytes: AtomicUsize::new(0),
             queued_requests: AtomicUsize::new(0),
             is_durable: AtomicBool::new(true),
+            is_synced,
         }
     }
 
@@ -128,6 +136,10 @@ impl<M> Shared<M> {
         if bytes > 0 {
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
+    }
+
+    pub(super) fn is_durable(&self) -> bool {
+        self.is_durable.load(Ordering::Acquire)
     }
 
     /// The actor clears the flag while it holds the write lock, and readers check it while they hold
@@ -223,8 +235,35 @@ impl<M: Machine> Mailbox<M> {
     /// that a client has received.
     pub fn read_durable(&self) -> Option<RwLockReadGuard<'_, M>> {
         let machine = self.try_read()?;
-        let is_durable = self.shared.is_durable.load(Ordering::Acquire);
-        is_durable.then_some(machine)
+        self.shared.is_durable().then_some(machine)
+    }
+
+    /// Locks the state machine for a read of one key, unless that would take long or the key
+    /// `is_uncommitted`. Also returns whether the other keys are committed.
+    pub(crate) fn read_committed(
+        &self,
+        is_uncommitted: impl FnOnce(&M) -> bool,
+    ) -> Option<(RwLockReadGuard<'_, M>, Committed)> {
+        let machine = self.try_read().or_else(|| self.wait_to_read())?;
+        if self.shared.is_durable() {
+            Some((machine, Committed::All))
+        } else {
+            (!is_uncommitted(&machine)).then_some((machine, Committed::Key))
+        }
+    }
+
+    /// Waits briefly for the lock. The caller's thread has other tasks, so it must not wait for as
+    /// long as the event loop could hold the lock.
+    #[cold]
+    fn wait_to_read(&self) -> Option<RwLockReadGuard<'_, M>> {
+        let start = Instant::now();
+        while self.shared.is_synced && start.elapsed() < LOCK_PATIENCE {
+            thread::yield_now();
+            if let Some(machine) = self.try_read() {
+                return Some(machine);
+            }
+        }
+        None
     }
 
     /// Locks the state machine as [`read`](Self::read) does, unless that would have to wait.

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use replica::api::{Floor, OperationId};
-use replica::{Command, Level, Outcome, Policy, Request, Session};
-use std::fmt;
+use replica::{Command, Config, Level, Outcome, Policy, Request, Session};
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, thread};
+use tokio::runtime;
 use tokio::time::{self, Instant};
 
 use super::{Engine, Error};
@@ -40,18 +42,32 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(1 << 30);
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Call<'a, T> {
     options: Options<'a>,
-    is_write: bool,
-    run: Run<'a, T>,
+    job: Box<dyn Job<'a, T> + 'a>,
 }
 
-type Run<'a, T> =
-    Box<dyn FnOnce(Options<'a>, Instant) -> BoxFuture<'a, Result<T, Error>> + Send + 'a>;
+/// What a [`Call`] does.
+pub(super) trait Job<'a, T>: Send {
+    /// Returns the future of the call, which does nothing until it is polled.
+    fn start(self: Box<Self>, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>>;
+
+    /// Completes the call if that needs no waiting. The job must not start afterwards.
+    fn complete_at_once(&mut self, options: &mut Options<'a>) -> Option<Result<T, Error>> {
+        let _ = options;
+        None
+    }
+}
+
+/// A call that makes requests. `run` gets the options and the deadline.
+struct Requests<F> {
+    is_write: bool,
+    run: F,
+}
 
 #[derive(Debug)]
-struct Options<'a> {
-    level: Level,
+pub(super) struct Options<'a> {
+    pub(super) level: Level,
     timeout: Duration,
-    session: Option<&'a mut Session>,
+    pub(super) session: Option<&'a mut Session>,
     idempotency_key: Option<&'a mut IdempotencyKey>,
 }
 
@@ -107,18 +123,9 @@ impl<'a, T: 'a> Call<'a, T> {
         P: Policy,
         F: Future<Output = Result<T, Error>> + Send + 'a,
     {
-        let options = Options {
-            level: if engine.config.gossip.is_some() {
-                Level::One
-            } else {
-                Level::Quorum
-            },
-            timeout: Duration::from_millis(engine.config.request_timeout_ms),
-            session: None,
-            idempotency_key: None,
-        };
+        let config = &engine.config;
         let engine = Arc::clone(engine);
-        let run: Run<'a, T> = Box::new(move |options, deadline| {
+        let run = move |options: Options<'a>, deadline| -> BoxFuture<'a, Result<T, Error>> {
             // A call that waits in vain takes memory and CPU time from the others. A read at level
             // `One` rarely needs the event loop.
             if (is_write || options.level != Level::One)
@@ -139,12 +146,31 @@ impl<'a, T: 'a> Call<'a, T> {
                     .await
                     .map_err(|error| service.outdated.explain(error))
             })
-        });
+        };
+        Self::of_job(config, Requests { is_write, run })
+    }
+
+    /// Returns the call of `job`, with the default options of a node with `config`.
+    pub(super) fn of_job(config: &Config, job: impl Job<'a, T> + 'a) -> Self {
+        let options = Options {
+            level: if config.gossip.is_some() {
+                Level::One
+            } else {
+                Level::Quorum
+            },
+            timeout: Duration::from_millis(config.request_timeout_ms),
+            session: None,
+            idempotency_key: None,
+        };
         Self {
             options,
-            is_write,
-            run,
+            job: Box::new(job),
         }
+    }
+
+    /// Returns the future of this call with other options.
+    pub(super) fn start_with(self, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>> {
+        self.job.start(options)
     }
 
     /// Sets the consistency level. The default is `Quorum`, or `One` in a gossip cluster.
@@ -176,6 +202,48 @@ impl<'a, T: 'a> Call<'a, T> {
         self.options.idempotency_key = Some(key);
         self
     }
+
+    /// Runs the request from code that is not async, and blocks the thread until it completes.
+    ///
+    /// ```
+    /// # use replica_runtime::{stores::Gossip, testing::Cluster};
+    /// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
+    /// # let cluster = Cluster::<Gossip>::start(1).await;
+    /// # let node = cluster.node(1).clone();
+    /// node.put("sky", "blue").await?;
+    /// let reader = std::thread::spawn(move || node.get("sky").wait());
+    /// assert_eq!(reader.join().unwrap()?.as_deref(), Some(&b"blue"[..]));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// This suits a `get` that this node can complete alone, as under gossip. Such a read costs a
+    /// look-up, and waits only if a write of its key is being committed. Any request that has to
+    /// wait starts a thread, so await frequent ones instead.
+    ///
+    /// The node's runtime must keep running meanwhile. On the only thread of that runtime, a
+    /// request that has to wait can time out.
+    ///
+    /// # Errors
+    /// Fails as the awaited request would, or if the operating system refuses the thread.
+    #[doc(alias("blocking", "block_on", "sync", "get_local"))]
+    pub fn wait(mut self) -> Result<T, Error>
+    where
+        T: Send,
+    {
+        if let Some(result) = self.job.complete_at_once(&mut self.options) {
+            return result;
+        }
+        // The caller's thread may belong to a runtime, and then cannot enter another.
+        let run = move || {
+            let runtime = runtime::Builder::new_current_thread().enable_time().build();
+            runtime.map(|runtime| runtime.block_on(self.into_future()))
+        };
+        let result = thread::scope(|scope| {
+            let thread = thread::Builder::new().spawn_scoped(scope, run)?;
+            thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+        });
+        result.map_err(|error| Error::NoThread(error.to_string()))?
+    }
 }
 
 impl<'a, T: 'a> IntoFuture for Call<'a, T> {
@@ -183,9 +251,18 @@ impl<'a, T: 'a> IntoFuture for Call<'a, T> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        self.job.start(self.options)
+    }
+}
+
+impl<'a, T: 'a, F> Job<'a, T> for Requests<F>
+where
+    F: FnOnce(Options<'a>, Instant) -> BoxFuture<'a, Result<T, Error>> + Send + 'a,
+{
+    fn start(self: Box<Self>, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>> {
         Box::pin(async move {
-            let deadline = Instant::now() + self.options.timeout;
-            let run = (self.run)(self.options, deadline);
+            let deadline = Instant::now() + options.timeout;
+            let run = (self.run)(options, deadline);
             let result = time::timeout_at(deadline + GRACE, run).await;
             result.unwrap_or_else(|_| Err(timed_out(self.is_write)))
         })

@@ -53,34 +53,34 @@ impl<P: Policy> Engine<P> {
         if let Some(cause) = self.start_error.get() {
             return Err(Error::Failed(cause.clone()));
         }
-        let peers = self.host.current_peers();
-        let peers = peers.iter().copied();
-        let mismatch = |peer| {
-            Some(Error::Mismatch {
-                peer,
-                cause: self.service.mismatch(peer)?,
-            })
-        };
         match (self.host.state(), self.service.mailbox()) {
             (NodeState::Stopped, _) => Err(Error::Stopped),
-            (NodeState::Starting, _) | (_, None) => {
-                Err(peers.clone().find_map(mismatch).unwrap_or_else(|| {
-                    let unreachable = peers
-                        .filter(|peer| !self.host.is_reachable(*peer))
-                        .collect();
-                    Error::NoCluster { unreachable }
-                }))
-            }
+            (NodeState::Starting, _) | (_, None) => Err(self.why_not_joined()),
+            (_, Some(mailbox)) if self.service.mismatches.is_empty() => Ok(mailbox),
             // A node that fits none of its peers would accept writes that never replicate.
-            (_, Some(mailbox)) => match peers
-                .map(mismatch)
-                .collect::<Option<Vec<_>>>()
-                .and_then(|mut all| all.pop())
-            {
-                Some(error) => Err(error),
-                None => Ok(mailbox),
-            },
+            (_, Some(mailbox)) => {
+                let peers = self.host.current_peers();
+                let all: Option<Vec<_>> = peers.iter().map(|peer| self.mismatch(*peer)).collect();
+                all.and_then(|mut all| all.pop()).map_or(Ok(mailbox), Err)
+            }
         }
+    }
+
+    fn why_not_joined(&self) -> Error {
+        let peers = self.host.current_peers();
+        let peers = peers.iter().copied();
+        let mismatch = peers.clone().find_map(|peer| self.mismatch(peer));
+        mismatch.unwrap_or_else(|| {
+            let unreachable = peers
+                .filter(|peer| !self.host.is_reachable(*peer))
+                .collect();
+            Error::NoCluster { unreachable }
+        })
+    }
+
+    fn mismatch(&self, peer: NodeId) -> Option<Error> {
+        let cause = self.service.mismatches.get(peer)?;
+        Some(Error::Mismatch { peer, cause })
     }
 
     pub(super) async fn ready(&self) -> Result<(), Error> {
@@ -190,15 +190,26 @@ impl<P: Policy> Engine<P> {
             };
         }
         let command = &request.command;
+        let error = result.as_ref().err();
+        self.log_completion(command.key(), command.is_write(), request.level, error);
+        result
+    }
+
+    pub(super) fn log_completion(
+        &self,
+        key: &[u8],
+        is_write: bool,
+        level: Level,
+        error: Option<&Error>,
+    ) {
         tracing::debug!(
             node = self.config.node.0,
-            key = %command.key()[..command.key().len().min(32)].escape_ascii(),
-            is_write = command.is_write(),
-            consistency = ?request.level,
-            error = result.as_ref().err().map(tracing::field::display),
+            key = %key[..key.len().min(32)].escape_ascii(),
+            is_write,
+            consistency = ?level,
+            error = error.map(tracing::field::display),
             "a request has completed"
         );
-        result
     }
 
     /// Returns whether a request has waited for room in vain, and its call has a whole request

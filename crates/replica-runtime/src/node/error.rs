@@ -102,6 +102,9 @@ pub enum Error {
         /// The reason.
         cause: String,
     },
+    /// The operating system refused the thread that [`Call::wait`](super::Call::wait) needs.
+    #[error("cannot start a thread for the request, so nothing was changed: {0}")]
+    NoThread(String),
 }
 
 impl Error {

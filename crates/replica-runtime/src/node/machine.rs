@@ -1,9 +1,13 @@
 //! The state machine of a node with one keyspace.
 
+use bytes::Bytes;
+use foldhash::fast::FixedState;
 use replica::api::RequestId;
 use replica::protocol::{MessageOf, NodeMessage, NodeOutput};
 use replica::storage::StorageError;
 use replica::{NodeId, Outcome, Policy, Request, RequestError};
+use replica_proto::internal::NodeInternals as _;
+use std::collections::HashSet;
 use std::iter::once;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -11,14 +15,20 @@ use tokio::sync::oneshot;
 use super::changes::Changes;
 use crate::disk::Space;
 use crate::host::{self, Admission, Batches, Flush, Keyspace, Machine, Output, Permit};
+use crate::system::random;
 
 /// The keyspace of the store that holds the node's data.
 pub(super) const SPACE: Space = Space::Strings;
+
+/// The capacity for uncommitted keys that is kept between batches.
+const KEPT_KEYS: usize = 1 << 8;
 
 /// One [`replica::Node`] and its subscribers.
 pub(crate) struct Single<P: Policy> {
     pub(crate) node: replica::protocol::Node<P>,
     changes: Arc<Changes>,
+    /// The keys that the latest batch has changed. Only meaningful until it is committed.
+    uncommitted: HashSet<Bytes, FixedState>,
 }
 
 impl<P: Policy> Single<P> {
@@ -27,7 +37,16 @@ impl<P: Policy> Single<P> {
         node.batch_writes(true);
         node.hedge_reads(true);
         node.require_encoding();
-        Self { node, changes }
+        Self {
+            node,
+            changes,
+            uncommitted: HashSet::with_hasher(FixedState::with_seed(random())),
+        }
+    }
+
+    /// Returns whether the batch that is not committed yet has changed `key`.
+    pub(super) fn is_uncommitted(&self, key: &[u8]) -> bool {
+        self.uncommitted.contains(key)
     }
 }
 
@@ -69,9 +88,20 @@ impl<P: Policy> Machine for Single<P> {
             NodeOutput::Send { to, message } => Output::Send(to, message),
             NodeOutput::Reply { request, result } => Output::Reply(request, result),
         }));
-        // A notification has no value. An application's next read waits for the commit.
+        // A notification has no value. An application's next read of the key waits for the commit.
         self.changes
             .publish(self.node.take_changed(), self.node.layout());
+    }
+
+    fn note_uncommitted(&mut self, is_first: bool) {
+        if is_first {
+            self.uncommitted.clear();
+            self.uncommitted.shrink_to(KEPT_KEYS);
+        }
+        if self.node.config().durable {
+            self.uncommitted
+                .extend(self.node.changed_unsaved_keys().cloned());
+        }
     }
 
     fn take_batches(&mut self, flush: Flush, batches: &mut Batches) {

@@ -10,12 +10,12 @@ use replica::api::Placement;
 use replica::protocol::{MessageOf, map_values, visit_values};
 use replica::{Config, NodeId, Policy};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use super::changes::Changes;
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
+use super::mismatches::Mismatches;
 use super::notices::{self, Event, Local, Notices};
 use super::outdated::Outdated;
 use crate::cluster::{ClusterId, ClusterStanding};
@@ -25,7 +25,6 @@ use crate::host::{
     self, Actor, BeginError, Control, Home, Host, InboxLimits, Mailbox, Service, Source,
 };
 use crate::net::Frame;
-use crate::system::lock;
 
 /// The first bytes of the two kinds of frame. No frame of the Redis server starts with them.
 const HELLO: u8 = 0x70;
@@ -48,12 +47,10 @@ struct Packet<P: Policy> {
     message: MessageOf<P>,
 }
 
-type Mismatches = Arc<Mutex<BTreeMap<NodeId, Mismatch>>>;
-
 /// What the task for notices reads of a running node.
 struct Running<P: Policy> {
     mailbox: Mailbox<Single<P>>,
-    mismatches: Mismatches,
+    mismatches: Arc<Mismatches>,
 }
 
 /// The [`Service`] of a node with one keyspace.
@@ -65,8 +62,7 @@ pub(crate) struct NodeService<P: Policy> {
     /// the number from the first member that it hears from.
     partitions: OnceLock<u32>,
     running: OnceLock<(Stamp, Mailbox<Single<P>>)>,
-    /// The peers whose latest frame did not fit this node.
-    mismatches: Mismatches,
+    pub(super) mismatches: Arc<Mismatches>,
     pub(super) changes: Arc<Changes>,
     pub(super) notices: Arc<Notices>,
     #[cfg(feature = "documents")]
@@ -120,10 +116,6 @@ impl<P: Policy> NodeService<P> {
         Some(notices::encode(self.running.get()?.0, notice))
     }
 
-    pub(super) fn mismatch(&self, peer: NodeId) -> Option<Mismatch> {
-        lock(&self.mismatches).get(&peer).cloned()
-    }
-
     /// Compares a peer's identity with this node's, and takes a member's number of partitions.
     fn check_identity(&self, host: &Host, hello: &Hello) -> Result<(), Mismatch> {
         let theirs = &hello.identity;
@@ -154,10 +146,10 @@ impl<P: Policy> NodeService<P> {
             _ => Ok(()),
         });
         let Err(cause) = fits else {
-            lock(&self.mismatches).remove(&from);
+            self.mismatches.remove(from);
             return host.handle_standing(from, hello.standing);
         };
-        if lock(&self.mismatches).insert(from, cause.clone()).as_ref() != Some(&cause) {
+        if self.mismatches.insert(from, cause.clone()).as_ref() != Some(&cause) {
             tracing::error!(node = host.node().0, peer = from.0, %cause, "cannot replicate with a peer");
             // A peer that is alone in its cluster sends no packets, so it would never find out.
             host.announce_cluster(from);
@@ -236,7 +228,7 @@ impl<P: Policy> Service for NodeService<P> {
                     self.outdated.note_message(from);
                 }
                 let packet = decoded?;
-                lock(&self.mismatches).remove(&from);
+                self.mismatches.remove(from);
                 let bytes = wire::memory_bytes::<P>(&packet.message);
                 mailbox.deliver(from, packet.message, bytes);
             }
@@ -297,14 +289,14 @@ impl<P: Policy> Local for Running<P> {
     }
 
     fn mismatch(&self, peer: NodeId) -> Option<Mismatch> {
-        lock(&self.mismatches).get(&peer).cloned()
+        self.mismatches.get(peer)
     }
 
     fn retain_mismatches(&self, is_kept: &dyn Fn(NodeId) -> bool) {
         // `is_kept` takes another lock.
-        let peers: Vec<NodeId> = lock(&self.mismatches).keys().copied().collect();
+        let peers = self.mismatches.peers();
         for peer in peers.into_iter().filter(|peer| !is_kept(*peer)) {
-            lock(&self.mismatches).remove(&peer);
+            self.mismatches.remove(peer);
         }
     }
 }

@@ -119,7 +119,10 @@ impl Status {
         let peer = |&node: &NodeId| {
             let lacks = partitions.iter().flat_map(|partition| &partition.lacks);
             let lacks = lacks.filter(|(from, _)| *from == node);
-            let mismatch = service.mismatch(node).map(|mismatch| mismatch.to_string());
+            let mismatch = service
+                .mismatches
+                .get(node)
+                .map(|mismatch| mismatch.to_string());
             PeerStatus {
                 node,
                 is_reachable: host.is_reachable(node),

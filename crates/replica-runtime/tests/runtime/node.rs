@@ -8,6 +8,7 @@ mod joining;
 mod large_cluster;
 mod lattices;
 mod layouts;
+mod local_reads;
 mod overload;
 mod panics;
 mod partitions;

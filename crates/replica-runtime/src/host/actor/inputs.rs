@@ -107,6 +107,9 @@ impl<M: Machine> Actor<M> {
         } else {
             Flush::Optional
         };
+        if !is_deferred {
+            machine.note_uncommitted(self.shared.is_durable());
+        }
         machine.take_batches(flush, &mut self.batch.changes);
         // This must happen before the lock is released, or readers would take the state for durable.
         if !is_deferred && !self.batch.changes.is_empty() {

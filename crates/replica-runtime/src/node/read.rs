@@ -1,0 +1,140 @@
+//! The call that reads one key. If this node can complete the read alone, it only looks the key up.
+//!
+//! A read must not return a change that a crash could still undo, and a session must not record
+//! one. So the shortcut needs the changes of its own key committed, but no others. In every other
+//! case the read becomes a request, whose reply follows the commit.
+
+use replica::api::Floor;
+use replica::{Level, Policy};
+use replica_proto::internal::LocalReads as _;
+use smallvec::SmallVec;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::task::coop;
+
+use super::call::{Job, Options};
+use super::{Call, Engine, Error};
+use crate::net::BoxFuture;
+use crate::system::unix_ms;
+
+/// A reference to the engine that belongs to one handle. Reads through different handles then
+/// update different reference counts, in different cache lines.
+#[repr(align(64))]
+pub(super) struct Reader<P: Policy>(pub(super) Arc<Engine<P>>);
+
+/// A read as a job, and then as its own future, which saves an allocation.
+struct Read<'a, P: Policy, T, F> {
+    reader: Arc<Reader<P>>,
+    key: SmallVec<[u8; 48]>,
+    /// Taken when the key's state is there, or when the read becomes a request.
+    convert: Option<F>,
+    stage: Stage<'a, T>,
+}
+
+enum Stage<'a, T> {
+    /// The future does not exist yet, or has completed.
+    Idle,
+    Unpolled(Options<'a>),
+    Requested(BoxFuture<'a, Result<T, Error>>),
+}
+
+/// Returns a call that reads `key`, and converts its state with `convert`.
+pub(super) fn call<'a, P: Policy, T: 'a>(
+    reader: &Arc<Reader<P>>,
+    key: &[u8],
+    convert: impl FnOnce(P::Cell, &Engine<P>) -> Result<T, Error> + Send + 'a,
+) -> Call<'a, T> {
+    let read = Read {
+        reader: Arc::clone(reader),
+        key: SmallVec::from_slice(key),
+        convert: Some(convert),
+        stage: Stage::Idle,
+    };
+    Call::of_job(&reader.0.config, read)
+}
+
+impl<'a, P: Policy, T: 'a, F> Read<'a, P, T, F>
+where
+    F: FnOnce(P::Cell, &Engine<P>) -> Result<T, Error> + Send + 'a,
+{
+    /// Returns the state of the key, if the read needs no request.
+    fn look_up(&self, options: &mut Options<'_>) -> Option<P::Cell> {
+        let engine = &self.reader.0;
+        let key = &self.key[..];
+        let mailbox = engine.mailbox().ok()?;
+        let (machine, committed) = mailbox.read_committed(|it| it.is_uncommitted(key))?;
+        let partition = machine.node.partition_for(key)?;
+        if partition.replicas_for_read(key, options.level)? > 1 {
+            return None;
+        }
+        if let Some(session) = &mut options.session {
+            session.set_placement(machine.node.placement());
+            return partition.read_in_session(key, session, committed).cloned();
+        }
+        match partition.replica().map().get(key) {
+            Some(cell) if P::deadline(cell).is_some_and(|at_ms| at_ms <= unix_ms()) => None,
+            cell => Some(cell.cloned().unwrap_or_default()),
+        }
+    }
+
+    fn request(&mut self, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>> {
+        let key = super::key(&self.key);
+        let convert = self.take_convert();
+        let call = Call::new(&self.reader.0, false, |mut call| async move {
+            let (cell, _) = call.read(key, &Floor::default()).await?;
+            convert(cell, &call.engine)
+        });
+        call.start_with(options)
+    }
+
+    const fn take_convert(&mut self) -> F {
+        self.convert.take().expect("a read completes once")
+    }
+}
+
+impl<'a, P: Policy, T: 'a, F> Job<'a, T> for Read<'a, P, T, F>
+where
+    F: FnOnce(P::Cell, &Engine<P>) -> Result<T, Error> + Send + 'a,
+{
+    fn start(mut self: Box<Self>, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>> {
+        self.stage = Stage::Unpolled(options);
+        Box::into_pin(self)
+    }
+
+    fn complete_at_once(&mut self, options: &mut Options<'a>) -> Option<Result<T, Error>> {
+        let cell = self.look_up(options)?;
+        let convert = self.take_convert();
+        let engine = &self.reader.0;
+        engine.log_completion(&self.key, false, options.level, None);
+        Some(convert(cell, engine).map_err(|error| engine.service.outdated.explain(error)))
+    }
+}
+
+// No field is ever pinned.
+impl<P: Policy, T, F> Unpin for Read<'_, P, T, F> {}
+
+impl<'a, P: Policy, T: 'a, F> Future for Read<'a, P, T, F>
+where
+    F: FnOnce(P::Cell, &Engine<P>) -> Result<T, Error> + Send + 'a,
+{
+    type Output = Result<T, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        // Programs may repeat a quorum read until another task on their thread has made a change.
+        if matches!(&self.stage, Stage::Unpolled(options) if options.level != Level::One) {
+            ready!(coop::poll_proceed(context)).made_progress();
+        }
+        let mut request = match std::mem::replace(&mut self.stage, Stage::Idle) {
+            Stage::Unpolled(mut options) => match self.complete_at_once(&mut options) {
+                Some(result) => return Poll::Ready(result),
+                None => self.request(options),
+            },
+            Stage::Requested(request) => request,
+            Stage::Idle => panic!("a read was polled after it had completed"),
+        };
+        let poll = request.as_mut().poll(context);
+        self.stage = Stage::Requested(request);
+        poll
+    }
+}
