@@ -4,7 +4,7 @@ use replica::Level;
 use std::collections::BTreeSet;
 
 use super::history::{Call, Pattern, Round};
-use super::model::{Command, Kind, Reply, STRING_UNIT};
+use super::model::{Command, Kind, Reply, STRING_UNIT, Value};
 use super::search::{Event, Expected, has_order};
 
 /// A guarantee that the workload checks.
@@ -101,16 +101,28 @@ fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
     events
 }
 
-/// Returns whether `command` of `call` is an increment whose reply shows that it has missed a
-/// concurrent write of its field.
+/// Returns whether `command` of `call` is an increment whose reply shows that it has missed
+/// a concurrent write of its field, and that write has won.
 fn is_overwritten(round: &Round, call: &Call, command: Command) -> bool {
     let Some((Command::HIncrBy(field, _), &Reply::Number(sum))) =
         call.replies().find(|(it, _)| *it == command)
     else {
         return false;
     };
-    let is_unseen = |value: i64| value / STRING_UNIT != sum / STRING_UNIT;
-    let overwrites = |it| matches!(it, Command::HSet(of, value) if of == field && is_unseen(value));
+    let Some(Value::Hash(after)) = round.after().map(|it| it.value) else {
+        return false;
+    };
+    // Increments are small, so a sum still shows the value that it started from.
+    let starts_from = |sum: i64, value: i64| sum / STRING_UNIT == value / STRING_UNIT;
+    let has_won = |value| {
+        after
+            .get(&field)
+            .is_some_and(|last| starts_from(*last, value))
+    };
+    let overwrites = |it| match it {
+        Command::HSet(of, value) => of == field && has_won(value) && !starts_from(sum, value),
+        _ => false,
+    };
     let mut others = round.calls.iter().filter(|it| it.client != call.client);
     others.any(|other| other.overlaps(call) && other.has(overwrites))
 }

@@ -234,6 +234,20 @@ fn increment_loses_only_to_a_concurrent_write_of_its_field_that_it_has_not_seen(
 }
 
 #[test]
+fn write_of_a_field_that_has_lost_does_not_excuse_a_lost_increment() {
+    let check = |after| {
+        let lines: [Line<'_>; 3] = [
+            ((0, 100), &[(HSet(1, OLD), Number(0))]),
+            ((10, 20), &[(HSet(1, NEW), Number(0))]),
+            ((40, 50), &[(HIncrBy(1, 1), Number(NEW + 1))]),
+        ];
+        broken_rule(&round(Pattern::Race, hash(100), &lines, hash(after)))
+    };
+    assert_eq!(check(NEW + 1), None);
+    assert_eq!(check(NEW), Some(Rule::Merge));
+}
+
+#[test]
 fn key_has_one_type_after_concurrent_writes_of_two() {
     let mut round = race(
         Value::Absent,
