@@ -4,6 +4,7 @@ use cpu_time::ProcessTime;
 use replica_runtime::stores::{Gossip, Majority, Timestamped};
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Builder, Node, Value};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -53,6 +54,8 @@ const TIMESTAMPED_PUT: Call<Timestamped> =
 struct Loaded<V: Value> {
     cluster: Cluster<V>,
     entries: Entries,
+    /// The entry at which the next run starts, so that short runs also reach all keys.
+    next: Cell<usize>,
     runtime: Runtime,
 }
 
@@ -70,6 +73,7 @@ impl<V: Value> Loaded<V> {
         let mut this = Self {
             cluster: runtime.block_on(Cluster::start_with(3, configure)),
             entries: loaded.into(),
+            next: Cell::new(0),
             runtime,
         };
         this.run(put, 64, KEYS / 64 + 1);
@@ -86,12 +90,13 @@ impl<V: Value> Loaded<V> {
     /// Makes `calls` calls on each of `tasks` tasks, which start at different keys. Returns the
     /// number of expected results.
     fn run(&self, call: Call<V>, tasks: usize, calls: usize) -> usize {
+        let start = self.next.replace((self.next.get() + calls) % KEYS);
         let mut running = JoinSet::new();
         for task in 0..tasks {
             let node = self.cluster.node(1).clone();
             let entries = Arc::clone(&self.entries);
             let work = async move {
-                let (last, first) = entries.split_at(task * KEYS / tasks);
+                let (last, first) = entries.split_at((start + task * KEYS / tasks) % KEYS);
                 let mut expected = 0;
                 for (key, value) in first.iter().chain(last).take(calls) {
                     expected += usize::from(call(&node, key, value).is_expected().await);
@@ -184,7 +189,8 @@ fn beside_a_writer(report: &mut Report) -> Fallible<()> {
     if rows.is_empty() {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
+    // The usual folder for temporary files may be in memory.
+    let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
     let path = folder.path().to_owned();
     let gossip = Loaded::new(GOSSIP_PUT, move |id, builder| match id {
         1 => builder.data_dir(&path),
@@ -198,16 +204,20 @@ fn beside_a_writer(report: &mut Report) -> Fallible<()> {
         let node = gossip.cluster.node(1).clone();
         let is_writing = Arc::clone(&is_writing);
         async move {
-            for number in (0..).take_while(|_| is_writing.load(Ordering::Relaxed)) {
-                node.put(format!("other {}", number % 1_000), vec![7; 64])
+            let mut writes = 0;
+            while is_writing.load(Ordering::Relaxed) {
+                node.put(format!("other {}", writes % 1_000), vec![7; 64])
                     .await?;
+                writes += 1;
             }
-            Ok::<_, replica_runtime::Error>(())
+            Ok::<_, replica_runtime::Error>(writes)
         }
     });
     let beside = latencies(&gossip)?;
     is_writing.store(false, Ordering::Relaxed);
-    gossip.runtime.block_on(writer)??;
+    if gossip.runtime.block_on(writer)?? < 100 {
+        return Err("the writer has made fewer than 100 commits during the reads".into());
+    }
 
     for (name, percent, target) in rows {
         let percentile = |all: &[Duration]| all[all.len() * percent / 100].as_nanos() as f64;
