@@ -122,3 +122,25 @@ impl<P: Policy> Partition<P> {
         self.lifecycle.is_ready() && self.is_owner()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::Config;
+    use crate::protocol::Now;
+
+    #[test]
+    fn replica_that_has_lost_its_data_takes_no_part_in_a_read() {
+        let config = |node| Config::new(NodeId(node), 3);
+        let serving = |node| Partition::bootstrap(config(node), 1, Now::default());
+        let coordinator: Partition = serving(1).expect("a valid configuration");
+        let peer = serving(2).expect("a valid configuration");
+        assert_eq!(coordinator.replicas_for_read(b"k", Level::Quorum), Some(2));
+        assert!(peer.would_reply_to(&coordinator));
+
+        let empty =
+            Partition::recover(config(2), 1, Now::default()).expect("a valid configuration");
+        assert_eq!(empty.replicas_for_read(b"k", Level::One), None);
+        assert!(!empty.would_reply_to(&coordinator));
+    }
+}

@@ -28,7 +28,12 @@ pub(super) fn compare(
         let found = partition.read_in_session(key, &mut short, committed);
         applies |= found.is_some();
         if found.is_some() && committed == Committed::Key {
-            // Until the commit, the token may keep writes that it no longer needs.
+            let needed = short.floor_of_reads(key).context;
+            if !needed.includes(&session.floor_of_reads(key).context) {
+                return Err(format!(
+                    "a local read of {key:?} has pruned a token during a commit"
+                ));
+            }
             let id = partition.config().partition;
             short.token_mut().prune(id, partition.stable());
         }
@@ -60,21 +65,23 @@ mod tests {
     #[test]
     fn shortcut_applies_to_a_value_before_and_after_it_is_stable() {
         let config = Config::new(NodeId(1), 3);
-        let session = Session::new(config.placement(), Guarantees::default());
+        let mut session = Session::new(config.placement(), Guarantees::default());
         let mut simulation = Simulation::new(SimConfig::new(config, 1));
         let key = Bytes::from("k");
-        let check = |simulation: &Simulation| {
+        let check = |simulation: &Simulation, session: &Session| {
             let partition = simulation.partition(NodeId(1)).expect("it runs");
             (
                 partition.stable().is_empty(),
-                compare(partition, &key, &session),
+                compare(partition, &key, session),
             )
         };
-        assert_eq!(check(&simulation), (true, Ok(false)));
+        assert_eq!(check(&simulation, &session), (true, Ok(false)));
         let put = simulation.request(NodeId(1), Command::put(key.clone(), "v".into()));
-        simulation.wait(put).expect("it has no faults");
-        assert_eq!(check(&simulation), (true, Ok(true)));
+        let written = simulation.wait(put).expect("it has no faults");
+        assert_eq!(check(&simulation, &session), (true, Ok(true)));
+        session.note_per_key(&key, &written).expect("a small token");
+        assert_eq!(check(&simulation, &session), (true, Ok(true)));
         simulation.run_for(5_000);
-        assert_eq!(check(&simulation), (false, Ok(true)));
+        assert_eq!(check(&simulation, &session), (false, Ok(true)));
     }
 }
