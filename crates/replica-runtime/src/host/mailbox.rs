@@ -238,13 +238,14 @@ impl<M: Machine> Mailbox<M> {
         self.shared.is_durable().then_some(machine)
     }
 
-    /// Locks the state machine for a read of one key, unless that would take long or the key
-    /// `is_uncommitted`. Also returns whether the other keys are committed.
+    /// Locks the state machine for a read of one key, unless the key `is_uncommitted`. Also returns
+    /// whether the other keys are committed. Waits only briefly, unless the caller `may_block`.
     pub(crate) fn read_committed(
         &self,
+        may_block: bool,
         is_uncommitted: impl FnOnce(&M) -> bool,
     ) -> Option<(RwLockReadGuard<'_, M>, Committed)> {
-        let machine = self.try_read().or_else(|| self.wait_to_read())?;
+        let machine = self.try_read().or_else(|| self.wait_to_read(may_block))?;
         if self.shared.is_durable() {
             Some((machine, Committed::All))
         } else {
@@ -252,10 +253,13 @@ impl<M: Machine> Mailbox<M> {
         }
     }
 
-    /// Waits briefly for the lock. The caller's thread has other tasks, so it must not wait for as
-    /// long as the event loop could hold the lock.
+    /// Waits for the lock. A thread with other tasks must not wait for as long as the event loop
+    /// could hold it.
     #[cold]
-    fn wait_to_read(&self) -> Option<RwLockReadGuard<'_, M>> {
+    fn wait_to_read(&self, may_block: bool) -> Option<RwLockReadGuard<'_, M>> {
+        if may_block {
+            return Some(self.read()).filter(|_| !self.inbox.is_closed());
+        }
         let start = Instant::now();
         while self.shared.is_synced && start.elapsed() < LOCK_PATIENCE {
             thread::yield_now();

@@ -50,8 +50,8 @@ pub(super) trait Job<'a, T>: Send {
     /// Returns the future of the call, which does nothing until it is polled.
     fn start(self: Box<Self>, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>>;
 
-    /// Completes the call if that needs no waiting. The job must not start afterwards.
-    fn complete_at_once(&mut self, options: &mut Options<'a>) -> Option<Result<T, Error>> {
+    /// Completes the call on this thread, if it needs no request. The job must then not start.
+    fn complete_here(&mut self, options: &mut Options<'a>) -> Option<Result<T, Error>> {
         let _ = options;
         None
     }
@@ -217,8 +217,8 @@ impl<'a, T: 'a> Call<'a, T> {
     /// ```
     ///
     /// This suits a `get` that this node can complete alone, as under gossip. Such a read costs a
-    /// look-up, and waits only if a write of its key is being committed. Any request that has to
-    /// wait starts a thread, so await frequent ones instead.
+    /// look-up, unless a write of its key is being committed or the value has expired. Every other
+    /// call starts a thread, so await frequent ones instead.
     ///
     /// The node's runtime must keep running meanwhile. On the only thread of that runtime, a
     /// request that has to wait can time out.
@@ -230,7 +230,7 @@ impl<'a, T: 'a> Call<'a, T> {
     where
         T: Send,
     {
-        if let Some(result) = self.job.complete_at_once(&mut self.options) {
+        if let Some(result) = self.job.complete_here(&mut self.options) {
             return result;
         }
         // The caller's thread may belong to a runtime, and then cannot enter another.

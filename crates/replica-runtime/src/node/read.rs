@@ -24,19 +24,18 @@ use crate::system::unix_ms;
 pub(super) struct Reader<P: Policy>(pub(super) Arc<Engine<P>>);
 
 /// A read as a job, and then as its own future, which saves an allocation.
-struct Read<'a, P: Policy, T, F> {
-    reader: Arc<Reader<P>>,
-    key: SmallVec<[u8; 48]>,
-    /// Taken when the key's state is there, or when the read becomes a request.
-    convert: Option<F>,
-    stage: Stage<'a, T>,
+enum Read<'a, P: Policy, T, F> {
+    New(Target<P, F>),
+    Unpolled(Target<P, F>, Options<'a>),
+    Requested(BoxFuture<'a, Result<T, Error>>),
+    Completed,
 }
 
-enum Stage<'a, T> {
-    /// The future does not exist yet, or has completed.
-    Idle,
-    Unpolled(Options<'a>),
-    Requested(BoxFuture<'a, Result<T, Error>>),
+/// The key to read, and the function that converts its state into the result.
+struct Target<P: Policy, F> {
+    reader: Arc<Reader<P>>,
+    key: SmallVec<[u8; 48]>,
+    convert: F,
 }
 
 /// Returns a call that reads `key`, and converts its state with `convert`.
@@ -45,25 +44,24 @@ pub(super) fn call<'a, P: Policy, T: 'a>(
     key: &[u8],
     convert: impl FnOnce(P::Cell, &Engine<P>) -> Result<T, Error> + Send + 'a,
 ) -> Call<'a, T> {
-    let read = Read {
+    let target = Target {
         reader: Arc::clone(reader),
         key: SmallVec::from_slice(key),
-        convert: Some(convert),
-        stage: Stage::Idle,
+        convert,
     };
-    Call::of_job(&reader.0.config, read)
+    Call::of_job(&reader.0.config, Read::New(target))
 }
 
-impl<'a, P: Policy, T: 'a, F> Read<'a, P, T, F>
+impl<'a, P: Policy, T: 'a, F> Target<P, F>
 where
     F: FnOnce(P::Cell, &Engine<P>) -> Result<T, Error> + Send + 'a,
 {
     /// Returns the state of the key, if the read needs no request.
-    fn look_up(&self, options: &mut Options<'_>) -> Option<P::Cell> {
-        let engine = &self.reader.0;
+    fn look_up(&self, options: &mut Options<'_>, may_block: bool) -> Option<P::Cell> {
         let key = &self.key[..];
-        let mailbox = engine.mailbox().ok()?;
-        let (machine, committed) = mailbox.read_committed(|it| it.is_uncommitted(key))?;
+        let mailbox = self.reader.0.mailbox().ok()?;
+        let (machine, committed) =
+            mailbox.read_committed(may_block, |it| it.is_uncommitted(key))?;
         let partition = machine.node.partition_for(key)?;
         if partition.replicas_for_read(key, options.level)? > 1 {
             return None;
@@ -78,18 +76,27 @@ where
         }
     }
 
-    fn request(&mut self, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>> {
+    /// Returns the result of a look-up. The lock is released, because `convert` may take long.
+    fn complete(self, cell: P::Cell, level: Level) -> Result<T, Error> {
+        let engine = &self.reader.0;
+        engine.log_completion(&self.key, false, level, None);
+        (self.convert)(cell, engine).map_err(|error| engine.service.outdated.explain(error))
+    }
+
+    fn request(self, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>> {
         let key = super::key(&self.key);
-        let convert = self.take_convert();
+        let convert = self.convert;
         let call = Call::new(&self.reader.0, false, |mut call| async move {
             let (cell, _) = call.read(key, &Floor::default()).await?;
             convert(cell, &call.engine)
         });
         call.start_with(options)
     }
+}
 
-    const fn take_convert(&mut self) -> F {
-        self.convert.take().expect("a read completes once")
+impl<P: Policy, T, F> Read<'_, P, T, F> {
+    const fn take(&mut self) -> Self {
+        std::mem::replace(self, Self::Completed)
     }
 }
 
@@ -98,16 +105,21 @@ where
     F: FnOnce(P::Cell, &Engine<P>) -> Result<T, Error> + Send + 'a,
 {
     fn start(mut self: Box<Self>, options: Options<'a>) -> BoxFuture<'a, Result<T, Error>> {
-        self.stage = Stage::Unpolled(options);
+        if let Self::New(target) = self.take() {
+            *self = Self::Unpolled(target, options);
+        }
         Box::into_pin(self)
     }
 
-    fn complete_at_once(&mut self, options: &mut Options<'a>) -> Option<Result<T, Error>> {
-        let cell = self.look_up(options)?;
-        let convert = self.take_convert();
-        let engine = &self.reader.0;
-        engine.log_completion(&self.key, false, options.level, None);
-        Some(convert(cell, engine).map_err(|error| engine.service.outdated.explain(error)))
+    fn complete_here(&mut self, options: &mut Options<'a>) -> Option<Result<T, Error>> {
+        let Self::New(target) = self.take() else {
+            return None;
+        };
+        let Some(cell) = target.look_up(options, true) else {
+            *self = Self::New(target);
+            return None;
+        };
+        Some(target.complete(cell, options.level))
     }
 }
 
@@ -122,19 +134,19 @@ where
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         // Programs may repeat a quorum read until another task on their thread has made a change.
-        if matches!(&self.stage, Stage::Unpolled(options) if options.level != Level::One) {
+        if matches!(&*self, Self::Unpolled(_, options) if options.level != Level::One) {
             ready!(coop::poll_proceed(context)).made_progress();
         }
-        let mut request = match std::mem::replace(&mut self.stage, Stage::Idle) {
-            Stage::Unpolled(mut options) => match self.complete_at_once(&mut options) {
-                Some(result) => return Poll::Ready(result),
-                None => self.request(options),
+        let mut request = match self.take() {
+            Self::Unpolled(target, mut options) => match target.look_up(&mut options, false) {
+                Some(cell) => return Poll::Ready(target.complete(cell, options.level)),
+                None => target.request(options),
             },
-            Stage::Requested(request) => request,
-            Stage::Idle => panic!("a read was polled after it had completed"),
+            Self::Requested(request) => request,
+            Self::New(_) | Self::Completed => panic!("a read was polled after it had completed"),
         };
         let poll = request.as_mut().poll(context);
-        self.stage = Stage::Requested(request);
+        *self = Self::Requested(request);
         poll
     }
 }

@@ -31,7 +31,9 @@ struct Gated(MemoryStorage, Arc<Gate>);
 impl Storage for Gated {
     fn commit(&mut self, batch: &WriteBatch) -> Result<(), StorageError> {
         let gate = &self.1;
-        if batch.changes.iter().any(|row| row.0 != Table::Meta) {
+        // A change to a large value has no cell, but it has an event.
+        let is_write = |(table, _, row): &(_, _, Option<_>)| *table != Table::Meta && row.is_some();
+        if batch.changes.iter().any(is_write) {
             let take_pass = || {
                 gate.passes
                     .fetch_update(SeqCst, SeqCst, |it| it.checked_sub(1))
@@ -253,14 +255,21 @@ async fn blocking_read_waits_for_the_commit_of_its_own_key_only() -> TestResult 
     let held = Held::<Gossip>::start().await;
     let node = &held.node;
     node.put("a", "old").await?;
-    held.hold([node.put("b", "new")]).await;
-    let read = node.get("b");
-    let reader = thread::spawn(|| read.wait());
-    assert_eq!(node.get("a").wait(), Ok(Some("old".into())));
-    assert!(!reader.is_finished());
-    held.release();
-    until(async || reader.is_finished()).await;
-    assert_eq!(reader.join().expect("no panic"), Ok(Some("new".into())));
+    for fails in [false, true] {
+        let value = format!("fails: {fails}");
+        held.hold([node.put("b", value.clone())]).await;
+        assert_eq!(node.get("a").wait(), Ok(Some("old".into())));
+        // The disk is still held when this read has used up its time.
+        assert!(node.get("b").timeout(Duration::ZERO).wait().is_err());
+
+        let read = node.get("b");
+        let reader = thread::spawn(|| read.wait());
+        held.gate.fails.store(fails, SeqCst);
+        held.release();
+        until(async || reader.is_finished()).await;
+        let read = reader.join().expect("no panic");
+        assert_eq!(read.ok(), (!fails).then_some(Some(value.into())));
+    }
     Ok(())
 }
 
