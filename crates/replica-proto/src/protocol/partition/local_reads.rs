@@ -126,16 +126,31 @@ impl<P: Policy> Partition<P> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Config;
-    use crate::protocol::Now;
+    use crate::api::{Command, Config, Request, RequestId};
+    use crate::protocol::{Now, Output};
+
+    fn deliver(sender: &mut Partition, receiver: &mut Partition) {
+        for output in sender.take_ready().outputs {
+            if let Output::Send { to, envelope } = output
+                && to == receiver.config().node
+            {
+                receiver.handle_message(sender.config().node, envelope, Now::default());
+            }
+        }
+    }
 
     #[test]
     fn replica_that_has_lost_its_data_takes_no_part_in_a_read() {
         let config = |node| Config::new(NodeId(node), 3);
         let serving = |node| Partition::bootstrap(config(node), 1, Now::default());
-        let coordinator: Partition = serving(1).expect("a valid configuration");
-        let peer = serving(2).expect("a valid configuration");
+        let mut coordinator: Partition = serving(1).expect("a valid configuration");
+        let mut peer = serving(2).expect("a valid configuration");
         assert_eq!(coordinator.replicas_for_read(b"k", Level::Quorum), Some(2));
+        assert!(!peer.would_reply_to(&coordinator), "they have not met");
+        let get = Request::new(Command::get("k".into()), Level::Quorum);
+        coordinator.handle_request(RequestId(1), get, Now::default());
+        deliver(&mut coordinator, &mut peer);
+        deliver(&mut peer, &mut coordinator);
         assert!(peer.would_reply_to(&coordinator));
 
         let empty =
