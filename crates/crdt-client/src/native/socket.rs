@@ -126,7 +126,13 @@ fn system_tls() -> Option<Arc<ClientConfig>> {
         if roots.is_empty() {
             return None;
         }
-        let config = ClientConfig::builder_with_provider(ring::default_provider().into())
+        #[expect(clippy::allow_attributes, reason = "only newer rustls warns")]
+        #[allow(
+            deprecated,
+            reason = "the post-quantum provider needs a large C library"
+        )]
+        let provider = ring::default_provider();
+        let config = ClientConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
             .expect("the default provider has the default versions")
             .with_root_certificates(roots)

@@ -337,6 +337,11 @@ fn root_store(authority: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore
     Ok(Arc::new(roots))
 }
 
+#[expect(clippy::allow_attributes, reason = "only newer rustls warns")]
+#[allow(
+    deprecated,
+    reason = "the post-quantum provider needs a large C library"
+)]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -203,7 +203,13 @@ fn tls_config(options: &SourceOptions) -> Result<Arc<ClientConfig>, CliError> {
     if roots.is_empty() {
         return Err("this system has no CA certificates; pass --source-tls-ca".into());
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    #[expect(clippy::allow_attributes, reason = "only newer rustls warns")]
+    #[allow(
+        deprecated,
+        reason = "the post-quantum provider needs a large C library"
+    )]
+    let provider = ring::default_provider();
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider));
     let builder = builder.with_safe_default_protocol_versions()?;
     Ok(Arc::new(
         builder.with_root_certificates(roots).with_no_client_auth(),
