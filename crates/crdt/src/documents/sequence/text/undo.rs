@@ -85,34 +85,32 @@ struct Effect {
 
 /// The return of nodes that had gone with their text, through an undo or a restore.
 struct Revival {
-    /// The events that declare those nodes again.
-    events: CausalContext,
+    nodes: CausalContext,
     /// All visible nodes after the change.
     visible: CausalContext,
 }
 
 impl Revival {
     fn between([old, new]: [&Text; 2], after: &[Head]) -> Option<Self> {
-        let is_revived = |head: &&Head| {
-            let nodes = CausalContext::from_iter([head.nodes()]);
-            head.kind != Kind::Inserted && old.declared_of(&nodes).is_empty()
-        };
-        let revived = || after.iter().filter(is_revived);
-        revived()
-            .any(|head| head.kind == Kind::Restored)
-            .then(|| Self {
-                events: revived().map(Head::dots).collect(),
-                visible: new.visible_nodes(),
-            })
+        let [redeclared, restored] =
+            nodes_of(&mut after.iter().copied().filter(|it| it.kind != Kind::Inserted));
+        let nodes = redeclared.difference(&old.declared_of(&redeclared));
+        nodes.intersects(&restored).then(|| Self {
+            nodes,
+            visible: new.visible_nodes(),
+        })
     }
 
     /// Lets the nodes go as they had gone before. Tombstones would pass for another user's
     /// deletion, and keep the undo of the original removal from restoring them.
     ///
-    /// A character that was typed since may need the nodes for its position, so they then stay.
+    /// A character that was typed since may need the nodes for its position, so they then stay. So
+    /// does the tombstone of a character that is deleted now.
     fn revert(self, text: &mut Edit<'_, Text>) {
-        if self.visible.includes(&text.visible_nodes()) {
-            let spared = live(&**text).difference(&self.events);
+        let visible = text.visible_nodes();
+        if self.visible.includes(&visible) {
+            let going = self.nodes.difference(&self.visible.difference(&visible));
+            let spared = live(&**text).difference(&text.events_of(&going));
             remove_observed(text, &spared);
         }
     }
@@ -205,6 +203,20 @@ impl Text {
     fn visible_nodes(&self) -> CausalContext {
         let declared = self.touched(&live(self));
         self.visible_of(&declared.iter().map(Run::nodes).collect())
+    }
+
+    /// Returns the live events that declare `nodes`.
+    fn events_of(&self, nodes: &CausalContext) -> CausalContext {
+        let mut events = CausalContext::default();
+        for head in self.touched(&live(self)).iter().map(Run::head) {
+            let offset = |counter| (counter - head.node.counter) as u16;
+            let declared = CausalContext::from_iter([head.nodes()]);
+            for piece in declared.intersection(nodes).ranges() {
+                let offsets = (offset(piece.first), offset(piece.last) + 1);
+                events.insert_range(head.slice_nodes(offsets).dots());
+            }
+        }
+        events
     }
 
     fn declared_of(&self, nodes: &CausalContext) -> CausalContext {

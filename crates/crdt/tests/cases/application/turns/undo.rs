@@ -485,6 +485,40 @@ fn text_that_was_replaced_returns_after_a_restore_is_undone() {
 }
 
 #[test]
+fn replaced_text_returns_although_its_restored_copy_was_edited_in_between() {
+    let write = |board: &mut crdt::Edit<'_, Board<Card>>, text: &str| {
+        board.one_of().set_divider();
+        board.one_of().set_body();
+        board.one_of().body().unwrap().title().push_str(text);
+    };
+    for (editor, deleted) in [(0, 0..5), (0, 1..3), (1, 0..5), (1, 4..5)] {
+        for mut users in pairs(&json!({})) {
+            let mut step = |user: usize, act: &dyn Fn(&mut User)| {
+                act(&mut users[user]);
+                let [a, b] = &mut users;
+                (sync(a, b), a.save().unwrap())
+            };
+            let (essay, version) = step(0, &|a| change(a, &|board| write(board, "essay")));
+            let (two, _) = step(0, &|a| change(a, &|board| write(board, "two")));
+            step(0, &|a| a.restore_version(&version).unwrap());
+            let delete = |board: &mut crdt::Edit<'_, Board<Card>>| {
+                let mut block = board.one_of();
+                block
+                    .body()
+                    .unwrap()
+                    .title()
+                    .splice(deleted.clone(), "")
+                    .unwrap();
+            };
+            step(editor, &|user| change(user, &delete));
+            assert_eq!(step(editor, &|user| _ = user.undo()).0, essay);
+            assert_eq!(step(0, &|a| _ = a.undo()).0, two);
+            assert_eq!(step(0, &|a| _ = a.undo()).0, essay);
+        }
+    }
+}
+
+#[test]
 fn restore_keeps_the_position_of_concurrent_typing_beside_text_that_an_undo_brought_back() {
     for [mut a, mut b] in pairs(&json!({"record_list": [{"title": "Hello world"}]})) {
         let version = a.save().unwrap();

@@ -130,6 +130,11 @@ impl Place {
         self.live().next().is_some() || self.children.values().any(Self::is_live)
     }
 
+    /// Returns whether any fact, live or not, names `node`.
+    pub(super) fn has_heard_of(&self, node: Node) -> bool {
+        self.facts.values().any(|fact| fact.node() == Some(node))
+    }
+
     pub(super) fn creations(&self) -> usize {
         self.live().filter(|it| *it.1 == Fact::Created).count()
     }

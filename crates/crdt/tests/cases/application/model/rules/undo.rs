@@ -199,6 +199,16 @@ impl<'a> Change<'a> {
     fn revert_text(self, now: &mut Place, writer: &mut Writer) {
         let [old, new, shown] =
             [self.old, self.new, now].map(|it| BTreeSet::from_iter(it.characters()));
+        // The nodes that an undo has brought back go without a trace, unless a later character
+        // needs their positions. A deletion since then keeps its tombstone.
+        let is_revived = |node| {
+            self.old.has_heard_of(node) && !declares(self.old, node) && declares(self.new, node)
+        };
+        if new.iter().any(|(node, _)| is_revived(*node)) && shown.is_subset(&new) {
+            let is_deleted = |node| new.difference(&shown).any(|(at, _)| *at == node);
+            let goes = |node| is_revived(node) && !is_deleted(node);
+            now.retract(|_, fact| fact.node().is_some_and(goes));
+        }
         for &(node, character) in new.difference(&old) {
             now.delete(writer, |fact| *fact == Fact::Character(node, character));
         }
