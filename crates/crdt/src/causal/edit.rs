@@ -89,6 +89,8 @@ pub(crate) struct UndoState {
     pub(crate) has_skipped: bool,
     /// Whether the change is an undo or a redo, rather than a restore.
     pub(crate) reverts_step: bool,
+    /// The undo is writing the fields of a record that it brings back.
+    pub(crate) restores_record: bool,
     /// The undo ends at this step even without an effect: another user has brought back what the
     /// step removed, or has written in a record that it created.
     pub(crate) is_used_up: bool,

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
+use core::mem::replace;
 
 use crate::causal::{CausalContext, Dot, DotFun, DotStore, Edit, remove_observed};
 use crate::map::{DotMap, Optional, RecordMap};
@@ -201,7 +202,9 @@ impl<T: Undo> Optional<T> {
                 edit.generations().update(generation, |entry| {
                     entry.first().clear();
                     (0..creators).for_each(|_| entry.first().add(true));
+                    let was_restoring = replace(&mut entry.parts().2.undo.restores_record, true);
                     value.apply(&mut entry.second());
+                    entry.parts().2.undo.restores_record = was_restoring;
                 });
             }
             if edit.last_generation() < last {

@@ -57,6 +57,16 @@ fn shrink(seed: u64, mut steps: Vec<u64>, report: String) -> String {
 }
 
 #[test]
+fn redo_of_a_removal_leaves_no_empty_item_behind() {
+    assert_eq!(history::run(19_647, &Vec::from_iter(0..14)), Ok(()));
+}
+
+#[test]
+fn redo_brings_back_the_text_of_a_shared_record_that_another_user_has_removed() {
+    assert_eq!(history::run(41_360, &Vec::from_iter(0..64)), Ok(()));
+}
+
+#[test]
 #[expect(clippy::disallowed_macros, reason = "a long run reports its coverage")]
 fn random_histories_agree_with_the_model() {
     let seeds = seeds();

@@ -49,7 +49,9 @@ impl Undo for Text {
             let absent = dropped.difference(&text.declared_of(&dropped));
             let mut deleted = hidden.difference(&dropped);
             let is_still_empty = is_emptied && text.is_empty();
-            if !is_still_empty && text.is_made_again(origin, &before) {
+            // No user has made a record again that only this undo brings back.
+            let is_same_text = is_still_empty || text.parts().2.undo.restores_record;
+            if !is_same_text && text.is_made_again(origin, &before) {
                 deleted = text.declared_of(&deleted);
             }
             let deleted = deleted.difference(&text.visible_of(&deleted));
