@@ -258,7 +258,9 @@ impl<M: Machine> Mailbox<M> {
     #[cold]
     fn wait_to_read(&self, may_block: bool) -> Option<RwLockReadGuard<'_, M>> {
         if may_block {
-            return Some(self.read()).filter(|_| !self.inbox.is_closed());
+            // After a panic of the event loop, the machine may have changes that it never commits.
+            let machine = self.shared.machine.read().ok();
+            return machine.filter(|_| !self.inbox.is_closed());
         }
         let start = Instant::now();
         while self.shared.is_synced && start.elapsed() < LOCK_PATIENCE {
