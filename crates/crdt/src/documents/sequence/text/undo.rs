@@ -88,6 +88,8 @@ struct Effect {
 /// The return of nodes that had gone with their text, through an undo or a restore.
 struct Revival {
     nodes: CausalContext,
+    /// The events that declare those nodes again.
+    events: CausalContext,
     /// All visible nodes after the change.
     visible: CausalContext,
 }
@@ -98,6 +100,7 @@ impl Revival {
             nodes_of(&mut after.iter().copied().filter(|it| it.kind != Kind::Inserted));
         let nodes = redeclared.difference(&old.declared_of(&redeclared));
         nodes.intersects(&restored).then(|| Self {
+            events: new.events_of(&nodes),
             nodes,
             visible: new.visible_nodes(),
         })
@@ -106,15 +109,19 @@ impl Revival {
     /// Lets the nodes go as they had gone before. Tombstones would pass for another user's
     /// deletion, and keep the undo of the original removal from restoring them.
     ///
-    /// A character that was typed since may need the nodes for its position, so they then stay. So
-    /// does the tombstone of a character that is deleted now.
+    /// A character that was typed since may need the nodes for its position, so they then stay.
     fn revert(self, text: &mut Edit<'_, Text>) {
         let visible = text.visible_nodes();
-        if self.visible.includes(&visible) {
-            let going = self.nodes.difference(&self.visible.difference(&visible));
-            let spared = live(&**text).difference(&text.events_of(&going));
-            remove_observed(text, &spared);
+        if !self.visible.includes(&visible) {
+            return;
         }
+        // A character that was deleted since and has returned goes with its later events. The
+        // tombstones of all other deletions stay.
+        let untouched = text.touched(&self.events).iter().map(Run::nodes).collect();
+        let returned = self.nodes.intersection(&visible).difference(&untouched);
+        let going = text.events_of(&returned).joined(&self.events);
+        let spared = live(&**text).difference(&going);
+        remove_observed(text, &spared);
     }
 }
 

@@ -519,6 +519,31 @@ fn replaced_text_returns_although_its_restored_copy_was_edited_in_between() {
 }
 
 #[test]
+fn deletion_that_is_concurrent_with_a_restore_outlasts_its_undo() {
+    let write = |board: &mut crdt::Edit<'_, Board<Card>>, text: &str| {
+        board.or_map().remove(&0);
+        board.or_map().update(0, |card| card.title().push_str(text));
+    };
+    for [mut a, mut b] in pairs(&json!({})) {
+        change(&mut a, &|board| write(board, "essay"));
+        sync(&mut a, &mut b);
+        let version = a.save().unwrap();
+        change(&mut a, &|board| write(board, "two"));
+        a.restore_version(&version).unwrap();
+        change(&mut b, &|board| {
+            board
+                .or_map()
+                .update(0, |card| card.title().splice(1..3, "").unwrap());
+        });
+        sync(&mut a, &mut b);
+
+        a.undo();
+        a.undo();
+        assert_eq!(sync(&mut a, &mut b)["or_map"]["0"]["title"], "eay");
+    }
+}
+
+#[test]
 fn restore_keeps_the_position_of_concurrent_typing_beside_text_that_an_undo_brought_back() {
     for [mut a, mut b] in pairs(&json!({"record_list": [{"title": "Hello world"}]})) {
         let version = a.save().unwrap();

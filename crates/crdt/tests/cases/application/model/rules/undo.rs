@@ -200,14 +200,21 @@ impl<'a> Change<'a> {
         let [old, new, shown] =
             [self.old, self.new, now].map(|it| BTreeSet::from_iter(it.characters()));
         // The nodes that an undo has brought back go without a trace, unless a later character
-        // needs their positions. A deletion since then keeps its tombstone.
+        // needs their positions. Only a deletion that was not undone keeps its tombstone.
         let is_revived = |node| {
             self.old.has_heard_of(node) && !declares(self.old, node) && declares(self.new, node)
         };
         if new.iter().any(|(node, _)| is_revived(*node)) && shown.is_subset(&new) {
-            let is_deleted = |node| new.difference(&shown).any(|(at, _)| *at == node);
-            let goes = |node| is_revived(node) && !is_deleted(node);
-            now.retract(|_, fact| fact.node().is_some_and(goes));
+            let revivals = self
+                .new
+                .live()
+                .filter(|(_, fact)| fact.node().is_some_and(is_revived));
+            for (revival, fact) in revivals {
+                let node = fact.node();
+                let has_returned =
+                    !is_live(now, revival) && shown.iter().any(|(at, _)| Some(*at) == node);
+                now.retract(|id, fact| id == revival || has_returned && fact.node() == node);
+            }
         }
         for &(node, character) in new.difference(&old) {
             now.delete(writer, |fact| *fact == Fact::Character(node, character));
