@@ -49,7 +49,7 @@ impl Token {
     fn note_key(&mut self, partition: PartitionId, key: &[u8], dots: &CausalContext) {
         self.make_room_for_key(partition);
         self.partitions.change(of_key(partition, key), |position| {
-            _ = position.written.join(dots)
+            position.written.join(dots);
         });
     }
 

@@ -161,7 +161,7 @@ async fn read_waits_for_the_commit_of_a_change_to_a_large_value() -> TestResult 
     let node = &held.node;
     let add = |numbers: std::ops::Range<u64>| {
         node.update("set", |set| {
-            numbers.for_each(|number| _ = set.insert(number))
+            numbers.for_each(|number| _ = set.insert(number));
         })
     };
     add(0..5_000).await?;
