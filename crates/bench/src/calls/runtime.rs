@@ -33,7 +33,7 @@ enum Pending<'a> {
 }
 
 impl Pending<'_> {
-    async fn is_expected(self) -> bool {
+    async fn succeeds(self) -> bool {
         match self {
             Self::Bytes(call) => matches!(call.await, Ok(Some(_))),
             Self::Text(call) => matches!(call.await, Ok(Some(_))),
@@ -99,7 +99,7 @@ impl<V: Value> Loaded<V> {
                 let (last, first) = entries.split_at((start + task * KEYS / tasks) % KEYS);
                 let mut expected = 0;
                 for (key, value) in first.iter().chain(last).take(calls) {
-                    expected += usize::from(call(&node, key, value).is_expected().await);
+                    expected += usize::from(call(&node, key, value).succeeds().await);
                 }
                 expected
             };
