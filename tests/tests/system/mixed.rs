@@ -25,6 +25,7 @@ impl Subject for Library {
         let mut node = node.expect("a valid configuration");
         node.handle_upgraded();
         node.batch_writes(true);
+        node.collect_pushes(true);
         node.hedge_reads(true);
         let pending = BTreeMap::new();
         Self { node, pending }

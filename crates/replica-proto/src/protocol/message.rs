@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use crate::api::{OperationAnswer, OperationId, StoredCell};
 
-pub(crate) use batches::{BatchKind, batch_dots, batch_kind, extend_batch};
+pub(crate) use batches::{BatchKind, batch_dots, batch_kind, bounded, extend_batch};
 pub use hints::HintMessage;
 pub use values::{map_values, visit_values};
 
@@ -352,6 +352,12 @@ pub enum Message<C = StoredCell> {
         /// The number of dots.
         count: u8,
     },
+    /// Up to 64 [`Message::Repair`]s. Only `replica-runtime` and `replicad` send this message, and
+    /// only to a peer that runs version 0.1.5 or later.
+    Repairs {
+        /// The delta of each key. A delta also covers the writes that its value has replaced.
+        listings: Vec<StoreListing<C>>,
+    },
 }
 
 /// A key, the latest ballot that was promised for it, and the ballot's coordinator.
@@ -440,7 +446,9 @@ impl<C> Message<C> {
             Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
                 &answer.listings
             }
-            Self::TransferAnswer { listings, .. } | Self::Writes { listings, .. } => listings,
+            Self::TransferAnswer { listings, .. }
+            | Self::Writes { listings, .. }
+            | Self::Repairs { listings } => listings,
             Self::Hint(hint) => hint.listing().map_or(&[], std::slice::from_ref),
             _ => &[],
         }
@@ -463,6 +471,7 @@ impl<C> Message<C> {
                 | Self::Handover { .. }
                 | Self::Writes { .. }
                 | Self::Acknowledgements { .. }
+                | Self::Repairs { .. }
         )
     }
 
@@ -470,7 +479,11 @@ impl<C> Message<C> {
     pub(crate) const fn is_pushed_write(&self) -> bool {
         matches!(
             self,
-            Self::Write { .. } | Self::Writes { .. } | Self::Delta { .. } | Self::Repair { .. }
+            Self::Write { .. }
+                | Self::Writes { .. }
+                | Self::Delta { .. }
+                | Self::Repair { .. }
+                | Self::Repairs { .. }
         )
     }
 
@@ -492,7 +505,9 @@ impl<C> Message<C> {
             Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
                 &mut answer.listings
             }
-            Self::TransferAnswer { listings, .. } | Self::Writes { listings, .. } => listings,
+            Self::TransferAnswer { listings, .. }
+            | Self::Writes { listings, .. }
+            | Self::Repairs { listings } => listings,
             Self::Hint(hint) => match hint.listing_mut() {
                 Some(listing) => std::slice::from_mut(Arc::make_mut(listing)),
                 None => &mut [],
@@ -509,6 +524,7 @@ pub const fn is_bulk<C>(message: &Message<C>) -> bool {
         | Message::Writes { .. }
         | Message::Acknowledgements { .. }
         | Message::Repair { .. }
+        | Message::Repairs { .. }
         | Message::Acknowledged { .. }
         | Message::Superseded { .. }
         | Message::Read { .. }

@@ -212,6 +212,7 @@ fn carries_entries<C, W>(message: &NodeMessage<C, W>) -> bool {
             | Message::Writes { .. }
             | Message::Delta { .. }
             | Message::Repair { .. }
+            | Message::Repairs { .. }
             | Message::WriteBack { .. }
             | Message::SyncAnswer(_)
             | Message::ExtendedSyncAnswer { .. }

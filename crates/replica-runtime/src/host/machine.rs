@@ -176,6 +176,10 @@ pub trait Keyspace {
         Pressure::default()
     }
 
+    /// Lets no message wait for a timer, because the event loop ends. Only for this crate.
+    #[doc(hidden)]
+    fn handle_stopping(&mut self) {}
+
     /// Returns the sum of the partitions' counters.
     fn counters(&self) -> Counters;
 
@@ -260,6 +264,10 @@ impl<P: Policy> Keyspace for Node<P> {
     #[doc(hidden)]
     fn pressure(&self, now: Now) -> Pressure {
         self.pressure(now)
+    }
+
+    fn handle_stopping(&mut self) {
+        self.collect_pushes(false);
     }
 
     fn counters(&self) -> Counters {

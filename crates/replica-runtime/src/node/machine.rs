@@ -35,6 +35,7 @@ impl<P: Policy> Single<P> {
     pub(crate) fn new(mut node: replica::protocol::Node<P>, changes: Arc<Changes>) -> Self {
         node.watch_changes(true);
         node.batch_writes(true);
+        node.collect_pushes(true);
         node.hedge_reads(true);
         node.require_encoding();
         Self {

@@ -237,6 +237,7 @@ impl<P: Policy> World<P> {
         let mut node = opened.expect("the configuration is valid");
         node.handle_upgraded();
         node.batch_writes(true);
+        node.collect_pushes(true);
         node.hedge_reads(true);
         node
     }

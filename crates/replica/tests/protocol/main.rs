@@ -11,6 +11,7 @@ mod histories;
 mod history_cost;
 mod layouts;
 mod linearizability_oracle;
+mod pushes;
 mod register;
 mod requests;
 mod schedules;

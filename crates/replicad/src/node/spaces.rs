@@ -69,6 +69,8 @@ impl<S: StringPolicy> Spaces<S> {
     pub(super) fn new(mut strings: Node<S>, mut types: Node<Records>, upgraded: Upgraded) -> Self {
         strings.hedge_reads(true);
         types.hedge_reads(true);
+        strings.collect_pushes(true);
+        types.collect_pushes(true);
         let mut spaces = Self {
             strings,
             types,

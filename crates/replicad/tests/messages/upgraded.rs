@@ -275,6 +275,13 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
 }
 
 #[test]
+fn batch_of_pushes_keeps_its_bytes() {
+    let listings = new_kinds()[0].listings().to_vec();
+    let batch = Message::Repairs { listings };
+    assert_eq!(hex(&batch), "1b0100016b000001010101010000");
+}
+
+#[test]
 fn new_messages_survive_their_encoding() {
     let mut deltas = 0;
     for frame in FRAMES.iter() {

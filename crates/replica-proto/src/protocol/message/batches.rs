@@ -11,7 +11,7 @@ use super::{Envelope, Message, StoreListing};
 use crate::api::{Config, Policy};
 
 /// The most writes or acknowledgements in one batch.
-const MAX_BATCH: usize = 64;
+pub(crate) const MAX_BATCH: usize = 64;
 
 /// The most bytes of a batched write's key and value. A larger write gains little from a batch.
 const MAX_ENTRY_BYTES: usize = 512;
@@ -32,8 +32,8 @@ pub enum BatchKind {
 }
 
 impl<C> Message<C> {
-    /// Splits a batch of writes ([`Message::Writes`]) into one message per write. The iterator is
-    /// empty for any other kind of message.
+    /// Splits a batch of writes ([`Message::Writes`] or [`Message::Repairs`]) into one message per
+    /// write. The iterator is empty for any other kind of message.
     ///
     /// A driver can use this to handle each write separately, for example to accept only deletes
     /// when its disk is full.
@@ -48,11 +48,18 @@ impl<C> Message<C> {
         let dots = first
             .into_iter()
             .flat_map(|it| batch_dots(it, listings.len()));
-        dots.zip(listings).map(|(dot, listing)| Self::Write {
+        let writes = dots.zip(listings).map(|(dot, listing)| Self::Write {
             dot,
             listing: Arc::new(listing.clone()),
             operations: Vec::new(),
-        })
+        });
+        let pushed = match self {
+            Self::Repairs { listings } => bounded(listings),
+            _ => &[],
+        };
+        writes.chain(pushed.iter().map(|listing| Self::Repair {
+            listing: Arc::new(listing.clone()),
+        }))
     }
 }
 
@@ -61,6 +68,15 @@ pub(crate) fn batch_dots(first: Dot, count: usize) -> impl Iterator<Item = Dot> 
     let is_valid = count <= MAX_BATCH && first.counter.checked_add(count as u64).is_some();
     let offsets = 0..if is_valid { count as u64 } else { 0 };
     offsets.map(move |offset| Dot::new(first.replica, first.counter + offset))
+}
+
+/// Returns the deltas of a batch of pushes. An invalid batch has none.
+pub(crate) const fn bounded<C>(listings: &[StoreListing<C>]) -> &[StoreListing<C>] {
+    if listings.len() <= MAX_BATCH {
+        listings
+    } else {
+        &[]
+    }
 }
 
 /// Returns the kind of batch that `message` can start or continue, if any.

@@ -22,6 +22,13 @@ impl<P: Policy> Node<P> {
     pub const fn batch_writes(&mut self, is_batching: bool) {
         self.is_batching = is_batching;
     }
+
+    /// Lets the writes at level `One` travel in batches too, for which they may wait until the next
+    /// [`deadline`](Self::deadline). Only for `replica-runtime` and `replicad`.
+    #[doc(hidden)]
+    pub const fn collect_pushes(&mut self, is_collecting: bool) {
+        self.links.is_collecting = is_collecting;
+    }
 }
 
 /// The positions of one partition's unfinished batches among the outputs.

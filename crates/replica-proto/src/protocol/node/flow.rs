@@ -8,9 +8,12 @@
 //!   bounds what the links cannot see: later phases, large replies, and peers that acknowledge
 //!   nothing.
 //!
+//! Pushes that follow each other closely are [collected] before they take room.
+//!
 //! A request starts only when both have room for it ([`admission`](super::admission)). Until then it
 //! waits, unexecuted, in the [`Queue`]. `docs/internals/design/requests.md` gives the reasons.
 
+mod collected;
 mod complaints;
 mod lane;
 mod link;

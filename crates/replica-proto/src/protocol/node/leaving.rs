@@ -12,6 +12,8 @@ impl<P: Policy> Node<P> {
     /// [`is_awaited`](Self::is_awaited) returns `true`.
     #[doc(alias = "graceful shutdown")]
     pub fn handle_leave(&mut self) {
+        // The node may end before its next deadline.
+        self.collect_pushes(false);
         let node = self.config.node;
         let nodes = self.config.nodes;
         let others: Vec<NodeId> = match self.layout().filter(|layout| layout.version() > 0) {

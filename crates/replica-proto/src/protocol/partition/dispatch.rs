@@ -146,12 +146,10 @@ impl<P: Policy> Partition<P> {
                 listing,
                 operations,
             } => self.handle_write(from, dot, &listing, &operations),
-            Message::Repair { .. } if anti_entropy::lags(cx) => {}
+            Message::Repair { .. } | Message::Repairs { .. } if anti_entropy::lags(cx) => {}
             Message::Repair { listing } => {
                 self.join(&listing);
-                if let (State::Leaving, Listing::Key(event)) = (self.state(), &*listing) {
-                    self.coordinator.pass_turn(&mut self.cx, event.key(), from);
-                }
+                self.note_pushed(from, &listing);
             }
             Message::Acknowledged { dot, held } => {
                 self.coordinator.handle_acknowledged(cx, sender, dot, held);
@@ -226,6 +224,13 @@ impl<P: Policy> Partition<P> {
                 closed,
             } => self.handle_chunk(from, cut, &listings, next, &closed),
             _ => {}
+        }
+    }
+
+    /// Handles a push that has been joined. It tells a leaver that an atomic operation has ended.
+    fn note_pushed(&mut self, from: NodeId, listing: &StoreListing<P::Cell>) {
+        if let (State::Leaving, Listing::Key(event)) = (self.state(), listing) {
+            self.coordinator.pass_turn(&mut self.cx, event.key(), from);
         }
     }
 

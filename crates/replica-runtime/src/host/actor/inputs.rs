@@ -81,6 +81,9 @@ impl<M: Machine> Actor<M> {
             }
             // The outputs wait for the commit anyway, and more of them make fewer messages.
             if is_last {
+                if self.is_stopping {
+                    machine.keyspaces_mut().for_each(Keyspace::handle_stopping);
+                }
                 machine.take_outputs(&mut self.batch.outputs);
             }
             self.plans.take_results(&mut *machine);

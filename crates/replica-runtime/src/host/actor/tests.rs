@@ -500,26 +500,73 @@ fn nearly_full_disk_takes_only_reads_and_deletes_until_it_has_space() {
 }
 
 #[test]
+fn stopping_actor_sends_the_pushes_that_wait_for_a_timer() {
+    let (mut actor, log) = actor(InboxLimits::default(), |_| ());
+    // The node's clock stands still until this time.
+    actor.started = Instant::now() + Duration::from_secs(3_600);
+    log.mailbox().control().send(Signal::Upgraded);
+    let now = Now::default();
+    let mut peer = Node::<Lww>::bootstrap(Config::new(NodeId(2), 3), 2, now).expect("valid");
+    peer.handle_upgraded();
+    peer.handle_reachable(NODE, true, now);
+    for output in peer.take_ready().outputs {
+        if let NodeOutput::Send { message, .. } = output {
+            log.mailbox().deliver(NodeId(2), message, 0);
+        }
+    }
+    let pushed = || {
+        let sent = lock(&log.sent);
+        let envelopes = sent.iter().filter_map(NodeMessage::envelope);
+        envelopes.flat_map(|(_, it)| it.message.listings()).count()
+    };
+    for key in ["a", "b"] {
+        let _reply = log.ask(put(key));
+        actor.step();
+    }
+    assert_eq!(pushed(), 1);
+    log.mailbox().control().send(Signal::Stop);
+    actor.step();
+    assert_eq!(pushed(), 2);
+}
+
+#[test]
 fn nearly_full_disk_takes_the_deletes_in_a_batch_and_none_of_its_puts() {
+    for level in [Level::Quorum, Level::One] {
+        deliver_a_batch_to_a_nearly_full_disk(level);
+    }
+}
+
+fn deliver_a_batch_to_a_nearly_full_disk(level: Level) {
     let free = 10;
     let reserve = 20;
     let (mut actor, log) = actor(InboxLimits::default(), |disk| {
         disk.room = Room::Low { free, reserve }
     });
-    let mut peer =
-        Node::<Lww>::bootstrap(Config::new(NodeId(2), 3), 2, Now::default()).expect("valid");
-    peer.handle_upgraded();
-    peer.batch_writes(true);
-    for (id, command) in (1..).zip([put("a"), Command::delete("b".into()), put("c")]) {
-        peer.handle_request(
-            RequestId(id),
-            Request::new(command, Level::Quorum),
-            Now::default(),
-        );
+    let now = Now::default();
+    let [mut other, mut peer] = [NODE, NodeId(2)].map(|id| {
+        let mut node = Node::<Lww>::bootstrap(Config::new(id, 3), 2, now).expect("valid");
+        node.handle_upgraded();
+        node
+    });
+    // A greeting shows that its sender can read a batch of pushes.
+    other.handle_reachable(NodeId(2), true, now);
+    for output in other.take_ready().outputs {
+        if let NodeOutput::Send { message, .. } = output {
+            peer.handle_message(NODE, message, now);
+        }
     }
-    let NodeOutput::Send { to: NODE, message } = peer.take_ready().outputs.remove(0) else {
-        panic!("the first output is not for this node");
-    };
+    let _replies = peer.take_ready();
+    peer.batch_writes(true);
+    peer.collect_pushes(true);
+    for (id, command) in (1..).zip([put("a"), Command::delete("b".into()), put("c")]) {
+        peer.handle_request(RequestId(id), Request::new(command, level), now);
+    }
+    let mut outputs = peer.take_ready().outputs.into_iter();
+    let message = outputs.find_map(|output| match output {
+        NodeOutput::Send { to: NODE, message } => Some(message),
+        _ => None,
+    });
+    let message = message.expect("a message to this node");
     assert_eq!(
         message
             .envelope()

@@ -11,7 +11,7 @@ use crate::sim::network::Network;
 use crate::sim::oracle::{Oracle as _, Simulated, check_pair};
 use replica_proto::api::{NodeId, PartitionId};
 use replica_proto::internal::SimulatedNode as _;
-use replica_proto::protocol::{Node, NodeOutput, Partition, State};
+use replica_proto::protocol::{Message, Node, NodeOutput, Partition, State};
 
 /// All of a partition that is compared with the oracle and with other owners. No snapshot of its map: that would keep it from
 /// ever being changed in place.
@@ -187,12 +187,19 @@ impl<P: Simulated> Simulation<P> {
         });
         let node = self.nodes.get(&id).and_then(|it| it.node.as_ref());
         for message in sent.chain(node.into_iter().flat_map(Node::held_messages)) {
-            if let Some((partition, envelope)) = message.envelope()
-                && let [Listing::Key(listing)] = envelope.message.listings()
-            {
-                let oracle = self.oracles.entry(partition).or_default();
-                for dot in listing.covered() {
-                    oracle.note_sent(*dot, listing.key());
+            let Some((partition, envelope)) = message.envelope() else {
+                continue;
+            };
+            let listings = envelope.message.listings();
+            if listings.len() > 1 && !matches!(envelope.message, Message::Repairs { .. }) {
+                continue;
+            }
+            for listing in listings {
+                if let Listing::Key(listing) = listing {
+                    let oracle = self.oracles.entry(partition).or_default();
+                    for dot in listing.covered() {
+                        oracle.note_sent(*dot, listing.key());
+                    }
                 }
             }
         }

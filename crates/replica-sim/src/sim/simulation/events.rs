@@ -72,6 +72,7 @@ impl<P: Simulated> Simulation<P> {
         let hedges = self.batches_and_hedges();
         if let Some(up) = self.nodes.get_mut(&node).and_then(|n| n.node.as_mut()) {
             up.hedge_reads(hedges);
+            up.collect_pushes(self.is_shipped);
             feed(up, now);
             self.after_input(node);
         }

@@ -189,6 +189,7 @@ impl World {
         let node = Node::open(config, start, disk, random, self.now);
         let mut node = node.expect("the node starts");
         node.batch_writes(true);
+        node.collect_pushes(true);
         node.hedge_reads(true);
         self.nodes.insert(name, node);
         self.collect(name);

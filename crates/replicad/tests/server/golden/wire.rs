@@ -165,7 +165,7 @@ fn messages<P: Frozen>() -> Messages<P> {
     let mut messages = of_requests::<P>();
     messages.extend(of_nodes::<P>());
     messages.extend(of_synchronisation::<P>());
-    check_all_kinds_but_last(&messages, 11);
+    check_all_kinds_but_last(&messages, 12);
     messages
 }
 

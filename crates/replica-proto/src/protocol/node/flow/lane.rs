@@ -68,6 +68,11 @@ impl<M> Lane<M> {
             .is_open(self.reserved + self.awaited.bytes, rule, now_ms)
     }
 
+    /// Returns whether a push could be sent now.
+    pub(super) fn has_room_for_push(&mut self, rule: Rule, now_ms: u64) -> bool {
+        self.pushes.messages.is_empty() && self.room.is_open(self.reserved, rule, now_ms)
+    }
+
     /// Returns whether a read may start whose reply follows `promised` bytes of other replies.
     ///
     /// The read and its queries cross three more links, so a queue of half a span is long enough.

@@ -1,10 +1,12 @@
 //! The two lanes to one peer, and what its acknowledgements show about it.
 
+use super::collected::{Collected, Limits, Measured};
 use super::lane::{Lane, Sample};
 use super::room::{Rule, Size};
 use super::signal::Signal;
 use super::traffic::Traffic;
-use crate::protocol::NodeMessage;
+use crate::api::Policy;
+use crate::protocol::MessageOf;
 use crate::protocol::resending::{Delivery, transit_ms};
 
 /// The spans without an acknowledgement after which a node stops asking for one: two timeouts.
@@ -30,10 +32,12 @@ enum Peer {
     Silent,
 }
 
-#[derive(Debug)]
-pub(super) struct Link<C, W> {
+pub(super) struct Link<P: Policy> {
     peer: Peer,
-    lanes: [Lane<NodeMessage<C, W>>; 2],
+    lanes: [Lane<MessageOf<P>>; 2],
+    collected: Collected<P>,
+    /// When collected pushes last went out, unless the peer has sent anything since.
+    pushed_ms: Option<u64>,
     pub(super) rule: Rule,
     /// The shortest time in which the peer has committed and acknowledged anything.
     shortest_ms: u64,
@@ -46,11 +50,13 @@ pub(super) struct Link<C, W> {
     warned_ms: u64,
 }
 
-impl<C, W> Link<C, W> {
+impl<P: Policy> Link<P> {
     pub(super) fn new(rule: Rule, first_mark: u64) -> Self {
         Self {
             peer: Peer::Unproven,
             lanes: [Lane::default(), Lane::default()],
+            collected: Collected::new(),
+            pushed_ms: None,
             rule,
             shortest_ms: u64::MAX,
             next_mark: first_mark,
@@ -147,12 +153,42 @@ impl<C, W> Link<C, W> {
         }
     }
 
+    pub(super) fn has_collected(&self) -> bool {
+        !self.collected.is_empty()
+    }
+
+    /// Adds a push to those that travel together.
+    pub(super) fn collect(
+        &mut self,
+        push: Measured<P>,
+        limits: Limits,
+        now_ms: u64,
+        send: &mut impl FnMut(MessageOf<P>),
+    ) {
+        if let Some(full) = self.collected.add(push, limits) {
+            self.pass_batch(full, now_ms, send);
+        }
+    }
+
+    /// Sends the collected pushes that have room.
+    pub(super) fn send_collected(&mut self, now_ms: u64, send: &mut impl FnMut(MessageOf<P>)) {
+        while self.has_collected() {
+            let lanes = self.lanes.each_mut();
+            let has_room = lanes.map(|lane| lane.has_room_for_push(self.rule, now_ms));
+            let Some(batch) = self.collected.take(has_room) else {
+                return;
+            };
+            self.pushed_ms = Some(now_ms);
+            self.pass_batch(batch, now_ms, send);
+        }
+    }
+
     /// Sends a new message, or holds it.
     pub(super) fn pass(
         &mut self,
-        (message, traffic, bytes): (NodeMessage<C, W>, Traffic, usize),
+        (message, traffic, bytes): (MessageOf<P>, Traffic, usize),
         now_ms: u64,
-        send: &mut impl FnMut(NodeMessage<C, W>),
+        send: &mut impl FnMut(MessageOf<P>),
     ) {
         let size = Size::of(bytes);
         let lane = &mut self.lanes[size as usize];
@@ -173,7 +209,7 @@ impl<C, W> Link<C, W> {
         &mut self,
         traffic: Traffic,
         now_ms: u64,
-        send: &mut impl FnMut(NodeMessage<C, W>),
+        send: &mut impl FnMut(MessageOf<P>),
     ) {
         for size in Size::ALL {
             while let Some(held) = self.lanes[size as usize].take_held(traffic, self.rule, now_ms) {
@@ -183,24 +219,35 @@ impl<C, W> Link<C, W> {
         }
     }
 
-    /// Ends a run of messages with the marks that it needs.
-    pub(super) fn finish(&mut self, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
-        for size in Size::ALL {
-            let lane = &mut self.lanes[size as usize];
+    /// Ends a run of messages with the pushes that may go, and with the marks that it needs. Returns
+    /// whether collected pushes wait for the next millisecond.
+    ///
+    /// If they `may_wait`, they do so when others have gone out in this millisecond, and the peer has
+    /// sent nothing since.
+    pub(super) fn finish(
+        &mut self,
+        may_wait: bool,
+        now_ms: u64,
+        send: &mut impl FnMut(MessageOf<P>),
+    ) -> bool {
+        for lane in &mut self.lanes {
             lane.reserved = 0;
-            if lane.is_last_mark_due(self.rule) {
+        }
+        self.send_held(Traffic::Push, now_ms, send);
+        let waits = may_wait && self.pushed_ms == Some(now_ms);
+        if !waits {
+            self.send_collected(now_ms, send);
+        }
+        for size in Size::ALL {
+            if self.lanes[size as usize].is_last_mark_due(self.rule) {
                 self.mark(size, now_ms, send);
             }
         }
+        waits && self.has_collected()
     }
 
     /// Sends a mark after the messages so far.
-    pub(super) fn mark(
-        &mut self,
-        size: Size,
-        now_ms: u64,
-        send: &mut impl FnMut(NodeMessage<C, W>),
-    ) {
+    pub(super) fn mark(&mut self, size: Size, now_ms: u64, send: &mut impl FnMut(MessageOf<P>)) {
         if !self.awaits_acknowledgement() && !self.is_silent() {
             self.progress_ms = now_ms;
         }
@@ -209,8 +256,14 @@ impl<C, W> Link<C, W> {
         send(Signal::Mark(size, self.next_mark).into_message());
     }
 
+    /// Records that the peer has sent anything. It may wait for a reaction.
+    pub(super) const fn note_message(&mut self) {
+        self.pushed_ms = None;
+    }
+
     /// Records that the peer has sent a signal, and so acknowledges marks.
     pub(super) fn note_signal(&mut self, now_ms: u64) {
+        self.note_message();
         if self.peer != Peer::Acknowledging {
             self.progress_ms = now_ms;
         }
@@ -241,7 +294,7 @@ impl<C, W> Link<C, W> {
         &mut self,
         resend_ms: u64,
         now_ms: u64,
-        send: &mut impl FnMut(NodeMessage<C, W>),
+        send: &mut impl FnMut(MessageOf<P>),
     ) {
         let span_ago_ms = now_ms.saturating_sub(self.rule.span_ms);
         for lane in &mut self.lanes {
@@ -258,6 +311,7 @@ impl<C, W> Link<C, W> {
             Peer::Unproven => self.expire_marks(span_ago_ms),
             Peer::Acknowledging if silent_ms > SILENT_SPANS * self.rule.span_ms => {
                 self.peer = Peer::Silent;
+                self.collected = Collected::new();
             }
             Peer::Acknowledging => self.probe(resend_ms, now_ms, send),
             Peer::Silent => {
@@ -267,20 +321,31 @@ impl<C, W> Link<C, W> {
     }
 
     #[cfg(feature = "sim")]
-    pub(super) fn held(&self) -> impl Iterator<Item = &NodeMessage<C, W>> {
-        self.lanes.iter().flat_map(Lane::held)
+    pub(super) fn held(&self) -> impl Iterator<Item = &MessageOf<P>> {
+        let held = self.lanes.iter().flat_map(Lane::held);
+        held.chain(self.collected.messages())
     }
 
     /// Drops all held messages.
     pub(super) fn drop_held(&mut self) {
+        self.collected = Collected::new();
         for lane in &mut self.lanes {
             lane.drop_held(u64::MAX);
         }
     }
 
+    fn pass_batch(
+        &mut self,
+        (message, bytes): Measured<P>,
+        now_ms: u64,
+        send: &mut impl FnMut(MessageOf<P>),
+    ) {
+        self.pass((message, Traffic::Push, bytes), now_ms, send);
+    }
+
     /// Repeats the marks that may be lost. A small mark also shows whether a peer is alive while a
     /// large message takes its time.
-    fn probe(&mut self, resend_ms: u64, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
+    fn probe(&mut self, resend_ms: u64, now_ms: u64, send: &mut impl FnMut(MessageOf<P>)) {
         for size in Size::ALL {
             if let Some(number) = self.lanes[size as usize].take_repetition(resend_ms, now_ms) {
                 send(Signal::Mark(size, number).into_message());
@@ -298,7 +363,7 @@ impl<C, W> Link<C, W> {
         }
     }
 
-    fn mark_if_due(&mut self, size: Size, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
+    fn mark_if_due(&mut self, size: Size, now_ms: u64, send: &mut impl FnMut(MessageOf<P>)) {
         if self.lanes[size as usize].is_mark_due(self.rule, now_ms) {
             self.mark(size, now_ms, send);
         }

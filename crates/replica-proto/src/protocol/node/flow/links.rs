@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::collected::Limits;
 use super::complaints::Complaints;
 use super::lane::Sample;
 use super::link::Link;
@@ -18,12 +19,17 @@ use crate::protocol::{MessageOf, NodeOutput};
 pub(crate) const SLOWER: u64 = 4;
 
 pub(crate) struct Links<P: Policy> {
-    links: BTreeMap<NodeId, Link<P::Cell, P::Write>>,
-    /// The links that were used or acknowledged since the node last took its outputs.
+    links: BTreeMap<NodeId, Link<P>>,
+    /// The links that were used or acknowledged since the node last took its outputs, and those
+    /// that have collected pushes.
     touched: SmallVec<[NodeId; 8]>,
     /// The links that are not idle, and when their timers run next.
     active: BTreeSet<NodeId>,
     due_ms: Option<u64>,
+    /// Whether pushes are collected, and when some that wait for the clock may go.
+    pub(crate) is_collecting: bool,
+    collected_ms: Option<u64>,
+    limits: Limits,
     /// The peers that have long acknowledged nothing.
     silent: BTreeSet<NodeId>,
     /// The signals that follow the next outputs.
@@ -44,6 +50,9 @@ impl<P: Policy> Links<P> {
             touched: SmallVec::new(),
             active: BTreeSet::new(),
             due_ms: None,
+            is_collecting: false,
+            collected_ms: None,
+            limits: Limits::new(config),
             silent: BTreeSet::new(),
             signals: Vec::new(),
             wishes: Vec::new(),
@@ -67,12 +76,15 @@ impl<P: Policy> Links<P> {
 
     #[cfg(feature = "sim")]
     pub(crate) fn held(&self) -> impl Iterator<Item = &MessageOf<P>> {
-        let active = self.active.iter().filter_map(|peer| self.links.get(peer));
-        active.flat_map(Link::held)
+        let idle = self.touched.iter().filter(|it| !self.active.contains(it));
+        let peers = self.active.iter().chain(idle);
+        peers
+            .filter_map(|peer| self.links.get(peer))
+            .flat_map(Link::held)
     }
 
-    pub(crate) const fn due_ms(&self) -> Option<u64> {
-        self.due_ms
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        self.due_ms.into_iter().chain(self.collected_ms).min()
     }
 
     /// Returns the rule of the most distant of `peers`.
@@ -242,6 +254,8 @@ impl<P: Policy> Links<P> {
     pub(crate) fn note_message(&mut self, from: NodeId) {
         if self.silent.contains(&from) {
             self.reset(from);
+        } else if let Some(link) = self.links.get_mut(&from) {
+            link.note_message();
         }
     }
 
@@ -298,36 +312,35 @@ impl<P: Policy> Links<P> {
             }
         }
         for output in new.drain(..) {
-            let NodeOutput::Send { to, message } = output else {
-                outputs.push(output);
-                continue;
+            match output {
+                NodeOutput::Send { to, message } => self.pass_message(to, message, now_ms, outputs),
+                NodeOutput::Reply { .. } => outputs.push(output),
+            }
+        }
+        self.collected_ms = None;
+        self.touched.retain(|peer| {
+            let Some(link) = self.links.get_mut(peer) else {
+                return false;
             };
-            let send = &mut sender(to, outputs);
-            match traffic::of::<P>(&message) {
-                Some((traffic, bytes)) => {
-                    self.touch(to).pass((message, traffic, bytes), now_ms, send);
-                }
-                None => send(message),
+            if link.finish(self.is_collecting, now_ms, &mut sender(*peer, outputs)) {
+                self.collected_ms = Some(now_ms + 1);
             }
-        }
-        for peer in self.touched.drain(..) {
-            if let Some(link) = self.links.get_mut(&peer) {
-                let send = &mut sender(peer, outputs);
-                link.send_held(Traffic::Push, now_ms, send);
-                link.finish(now_ms, send);
-                if !link.is_idle() {
-                    self.active.insert(peer);
-                    self.due_ms
-                        .get_or_insert(now_ms + self.resend_ms.div_ceil(2));
-                }
+            // A link without room is not idle, so its timer also covers the collected pushes.
+            if !link.is_idle() {
+                self.active.insert(*peer);
+                self.due_ms
+                    .get_or_insert(now_ms + self.resend_ms.div_ceil(2));
             }
-        }
+            link.has_collected()
+        });
         for (to, signal) in self.signals.drain(..) {
             sender(to, outputs)(signal.into_message());
         }
     }
 
     pub(crate) fn handle_timeout(&mut self, now_ms: u64, outputs: &mut Vec<NodeOutput<P>>) {
+        // The collected pushes go out with the next outputs.
+        self.collected_ms = self.collected_ms.filter(|due_ms| now_ms < *due_ms);
         if self.due_ms.is_none_or(|due_ms| now_ms < due_ms) {
             return;
         }
@@ -349,7 +362,34 @@ impl<P: Policy> Links<P> {
         self.links.values_mut().for_each(Link::drop_held);
     }
 
-    fn touch(&mut self, peer: NodeId) -> &mut Link<P::Cell, P::Write> {
+    /// Collects a push, or passes any other message on behind the collected pushes that have room.
+    fn pass_message(
+        &mut self,
+        to: NodeId,
+        message: MessageOf<P>,
+        now_ms: u64,
+        outputs: &mut Vec<NodeOutput<P>>,
+    ) {
+        let send = &mut sender(to, outputs);
+        let Some((traffic, bytes)) = traffic::of::<P>(&message) else {
+            if let Some(link) = self.links.get_mut(&to) {
+                link.send_collected(now_ms, send);
+            }
+            return send(message);
+        };
+        let limits = self.limits;
+        let may_collect = self.is_collecting && traffic == Traffic::Push;
+        let link = self.touch(to);
+        // Only a peer that acknowledges marks can read a batch of pushes.
+        if may_collect && link.is_acknowledging() {
+            link.collect((message, bytes), limits, now_ms, send);
+        } else {
+            link.send_collected(now_ms, send);
+            link.pass((message, traffic, bytes), now_ms, send);
+        }
+    }
+
+    fn touch(&mut self, peer: NodeId) -> &mut Link<P> {
         if !self.touched.contains(&peer) {
             self.touched.push(peer);
         }

@@ -10,7 +10,7 @@ use crate::protocol::{HintMessage, Message, MessageOf, NodeMessage, StoreListing
 pub(crate) const HEADER_BYTES: usize = 128;
 
 /// The approximate size of a range of events.
-const RANGE_BYTES: usize = 8;
+pub(super) const RANGE_BYTES: usize = 8;
 
 /// Why a message is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -86,7 +86,9 @@ pub(super) fn replace_contexts<C: Cell>(message: &mut Message<C>, replace: Repla
         Message::SyncRequest { knowledge, .. } => {
             assign(knowledge, |knowledge| of_knowledge(knowledge, replace));
         }
-        Message::TransferAnswer { listings, .. } | Message::Writes { listings, .. } => {
+        Message::TransferAnswer { listings, .. }
+        | Message::Writes { listings, .. }
+        | Message::Repairs { listings } => {
             in_listings(listings, replace);
         }
         _ => {

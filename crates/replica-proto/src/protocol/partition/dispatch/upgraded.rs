@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Origin, Partition, Query, State};
 use crate::api::{NodeId, OperationId, Policy};
-use crate::protocol::message::{Message, StoreListing, batch_dots};
+use crate::protocol::message::{Message, StoreListing, batch_dots, bounded};
 
 impl<P: Policy> Partition<P> {
     /// Handles a message that only an upgraded cluster uses.
@@ -42,6 +42,7 @@ impl<P: Policy> Partition<P> {
                 }
                 self.cx.local.defer_tidying(false);
             }
+            Message::Repairs { listings } => self.handle_pushes(from, bounded(&listings)),
             Message::Acknowledgements { first, count } => {
                 for dot in batch_dots(first, count.into()) {
                     self.coordinator.handle_acknowledged(cx, sender, dot, dot);
@@ -125,6 +126,24 @@ impl<P: Policy> Partition<P> {
                     .handle_fenced(cx, sender, dot, (fence, time));
             }
             _ => {}
+        }
+    }
+
+    /// Joins a batch of pushes.
+    fn handle_pushes(&mut self, from: NodeId, listings: &[StoreListing<P::Cell>]) {
+        let counted = self.cx.counters.exceptions_left;
+        let exceptions = self.cx.local.knowledge().exception_count();
+        self.cx.local.prefetch(listings);
+        self.cx.local.defer_tidying(true);
+        for listing in listings {
+            self.join(listing);
+        }
+        self.cx.local.defer_tidying(false);
+        // A delta may know the writes of later ones, which leaves an exception only until those.
+        let has_left_any = self.cx.local.knowledge().exception_count() > exceptions;
+        self.cx.counters.exceptions_left = counted + u64::from(has_left_any);
+        for listing in listings {
+            self.note_pushed(from, listing);
         }
     }
 
