@@ -123,7 +123,7 @@ fn beside_chitchat(report: &mut Report, size: Size) -> Fallible<()> {
 
     let mut row = Row::new(name, Unit::Seconds)
         .with(Side::Ours, median_cpu_seconds(size, chitchat::FANOUT)?)
-        .target(Target::TimesLess(10.0, "chitchat"));
+        .target(Target::TimesLess(4.0, "chitchat"));
     match Job::Chitchat(size).run()? {
         Some(seconds) => row.put(Side::Peer("chitchat", ""), seconds),
         None => eprintln!(
