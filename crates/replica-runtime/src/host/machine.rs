@@ -266,6 +266,7 @@ impl<P: Policy> Keyspace for Node<P> {
         self.pressure(now)
     }
 
+    #[doc(hidden)]
     fn handle_stopping(&mut self) {
         self.collect_pushes(false);
     }

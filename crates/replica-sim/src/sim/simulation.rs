@@ -182,9 +182,9 @@ impl<P: Simulated> Simulation<P> {
     /// Creates a new cluster whose nodes run as those of `replica-runtime` and `replicad` do.
     ///
     /// The nodes are [upgraded](Node::handle_upgraded), [batch their writes](Node::batch_writes)
-    /// and [hedge their reads](Node::hedge_reads). Except in the gossip store, they also support
-    /// changes of the [layout](replica_proto::layout). They keep their data over a restart only if
-    /// [`Config::durable`] is set.
+    /// and pushes, and [hedge their reads](Node::hedge_reads). Except in the gossip store, they
+    /// also support changes of the [layout](replica_proto::layout). They keep their data over a
+    /// restart only if [`Config::durable`] is set.
     ///
     /// # Panics
     /// Panics if the configuration is invalid.
