@@ -8,15 +8,18 @@ use replica::api::Floor;
 use replica::{Level, Policy};
 use replica_proto::internal::LocalReads as _;
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-use tokio::task::coop;
+use std::task::{Context, Poll};
 
 use super::call::{Job, Options};
 use super::{Call, Engine, Error};
 use crate::net::BoxFuture;
 use crate::system::unix_ms;
+
+/// The reads on one thread after which one of them lets other tasks run.
+const READS_PER_YIELD: u32 = 1 << 10;
 
 /// A reference to the engine that belongs to one handle. Reads through different handles then
 /// update different reference counts, in different cache lines.
@@ -133,9 +136,9 @@ where
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // Programs may repeat a quorum read until another task on their thread has made a change.
-        if matches!(&*self, Self::Unpolled(_, options) if options.level != Level::One) {
-            ready!(coop::poll_proceed(context)).made_progress();
+        if matches!(&*self, Self::Unpolled(..)) && is_time_to_yield() {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
         }
         let mut request = match self.take() {
             Self::Unpolled(target, mut options) => match target.look_up(&mut options, false) {
@@ -149,4 +152,14 @@ where
         *self = Self::Requested(request);
         poll
     }
+}
+
+/// Counts a read. Programs may repeat one until another task on their thread has made a change.
+///
+/// tokio's own budget would hang a task that blocks on reads with another executor.
+fn is_time_to_yield() -> bool {
+    thread_local!(static READS: Cell<u32> = const { Cell::new(0) });
+    let reads = READS.get().wrapping_add(1);
+    READS.set(reads);
+    reads.is_multiple_of(READS_PER_YIELD)
 }

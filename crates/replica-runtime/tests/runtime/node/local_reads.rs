@@ -10,6 +10,7 @@ use replica_runtime::testing::Cluster;
 use replica_runtime::{Call, Error, Level, Node, Value};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::task::{Context, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
@@ -248,6 +249,47 @@ async fn read_optimised_get_is_local_and_lets_other_tasks_run() -> TestResult {
         assert!(reads < 5_000_000, "the writer does not get to run");
     }
     Ok(writer.await??)
+}
+
+#[tokio::test]
+async fn loop_of_local_reads_lets_other_tasks_run() -> TestResult {
+    // This runtime has one thread, which the writer and all nodes need too.
+    let cluster = Cluster::<Gossip>::start_with(3, patient).await;
+    let writer = tokio::spawn(cluster.node(1).put("k", "v").into_future());
+    let mut reads = 0;
+    while cluster.node(2).get("k").await?.is_none() {
+        reads += 1;
+        assert!(reads < 5_000_000, "the writer does not get to run");
+    }
+    Ok(writer.await??)
+}
+
+#[tokio::test]
+async fn task_can_block_on_any_number_of_local_reads() -> TestResult {
+    let cluster = Cluster::<Gossip>::start_with(1, patient).await;
+    let node = cluster.node(1);
+    node.put("k", "v").await?;
+    // Another executor polls again only if the read wakes it without tokio's help.
+    let woken = Arc::new(Woken(AtomicBool::new(false)));
+    let waker = Waker::from(Arc::clone(&woken));
+    for _ in 0..5_000 {
+        let mut read = node.get("k").into_future();
+        while read
+            .poll_unpin(&mut Context::from_waker(&waker))
+            .is_pending()
+        {
+            assert!(woken.0.swap(false, SeqCst), "the executor would hang");
+        }
+    }
+    Ok(())
+}
+
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, SeqCst);
+    }
 }
 
 #[tokio::test]
