@@ -233,7 +233,11 @@ impl<P: Policy> Engine<P> {
         let (client, reply) = oneshot::channel();
         let timeout_ms = milliseconds(deadline.saturating_duration_since(Instant::now()));
         let timed = request.clone().within(timeout_ms);
-        mailbox.submit_at(stage, Some(deadline.into_std()), timed, client, bytes)?;
+        match mailbox.submit_at(stage, Some(deadline.into_std()), timed, client, bytes) {
+            // The inbox closes when the node begins to stop.
+            Err(RequestError::NodeFailed(_)) => return Err(Error::Stopped),
+            submitted => submitted?,
+        }
         match reply.await {
             Ok(result) => Ok(result?),
             Err(_) if request.command.is_write() => {
