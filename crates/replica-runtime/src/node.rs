@@ -272,9 +272,10 @@ impl<V: Value> Node<V> {
 
     /// Stops the node, for all of its handles.
     ///
-    /// The node replies to the requests that its peers have forwarded, syncs and closes its store, and
-    /// releases its directory and its port. Its own requests that still wait for peers fail. A
-    /// gossip node first tells the other [members](Self::members) that it leaves.
+    /// For up to 2 s, the node replies to the requests that its peers have forwarded, and sends them
+    /// its last writes. It then syncs and closes its store, and releases its directory and its port.
+    /// Its own requests that still wait for peers fail. A gossip node also tells the other
+    /// [members](Self::members) that it leaves.
     ///
     /// The call waits for the disk and for running [snapshots](Self::snapshot) as long as they make
     /// progress. If no disk operation completes for 5 s, or for the request timeout if that is

@@ -26,7 +26,8 @@ impl Host {
     /// dropped when this returns, which unlocks the node's data directory if it has one.
     ///
     /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to
-    /// it. It then processes its queued inputs, closes its store and stops its transport.
+    /// it, and to send the writes that wait for room on its links. It then processes its queued
+    /// inputs, closes its store and stops its transport.
     ///
     /// If the disk completes no operation for 20 s, or for `timeout` if that is longer, this logs
     /// an error, stops the transport and returns. The hung thread could still write, so it keeps
@@ -45,7 +46,7 @@ impl Host {
         if let Some(control) = self.control()
             && time::timeout(timeout, control.leave()).await.is_err()
         {
-            tracing::warn!("the outcome of some requests forwarded by other nodes is unknown");
+            tracing::warn!("stopping before other nodes have all replies and writes");
         }
         self.let_go();
         if !(has_started && self.wait_until(|| self.is_closed(), stall_limit).await) {

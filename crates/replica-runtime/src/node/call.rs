@@ -220,8 +220,8 @@ impl<'a, T: 'a> Call<'a, T> {
     /// look-up, unless a write of its key is being committed or the value has expired. Every other
     /// call starts a thread, so await frequent ones instead.
     ///
-    /// The node's runtime must keep running meanwhile. On the only thread of that runtime, a
-    /// request that has to wait can time out.
+    /// The node's runtime must keep running meanwhile. Do not call this on the only thread of that
+    /// runtime, where any call but such a read usually times out.
     ///
     /// # Errors
     /// Fails as the awaited request would, or if the operating system refuses the thread.

@@ -8,7 +8,7 @@ use super::changes::Changes;
 use super::notices::Notices;
 use crate::host::Host;
 
-/// How long a node that shuts down waits to reply to forwarded requests.
+/// How long a node that shuts down waits to reply to forwarded requests, and to send its writes.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A shorter disk operation does not end a shutdown, however short the request timeout is.

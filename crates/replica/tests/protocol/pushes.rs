@@ -199,6 +199,39 @@ fn node_that_shuts_down_keeps_no_push() {
 }
 
 #[test]
+fn node_that_shuts_down_waits_until_its_pushes_have_room() {
+    for (keys, bytes) in [(2, 500_000), (10, 10_000), (10, 100_000), (2_000, 64)] {
+        let mut pair = Pair::new(1, false);
+        (0..keys).for_each(|key| pair.put(0, key, bytes));
+        assert!(!pair.nodes[0].is_awaited(), "it stays");
+        pair.nodes[0].handle_leave();
+        pair.take_outputs(0);
+        let mut sent = pair.keys_in_flight().iter().sum::<usize>();
+        for _ in 0..100 {
+            if !pair.nodes[0].is_awaited() {
+                break;
+            }
+            pair.deliver();
+            sent += pair.keys_in_flight().iter().sum::<usize>();
+        }
+        assert!(!pair.nodes[0].is_awaited());
+        assert_eq!(sent, keys, "{bytes} bytes each");
+    }
+}
+
+#[test]
+fn node_that_shuts_down_does_not_wait_for_a_stalled_peer() {
+    let mut pair = Pair::new(1, false);
+    (0..10).for_each(|key| pair.put(0, key, 10_000));
+    pair.nodes[0].handle_leave();
+    assert!(pair.nodes[0].is_awaited());
+    for _ in 0..pair.nodes[0].config().request_timeout_ms / 3 {
+        pair.tick();
+    }
+    assert!(!pair.nodes[0].is_awaited());
+}
+
+#[test]
 fn push_whose_commit_has_failed_is_never_sent() {
     let mut pair = Pair::new(1, false);
     (0..2).for_each(|key| pair.put(0, key, 64));

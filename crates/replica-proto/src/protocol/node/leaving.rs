@@ -1,5 +1,5 @@
 //! Graceful shutdown. Peers first turn to other replicas, so that no forwarded write is left with
-//! an unknown outcome.
+//! an unknown outcome. They also get the writes that still wait for room on their links.
 
 use super::{Node, NodeMessage, NodeOutput};
 use crate::api::{NodeId, Policy};
@@ -34,9 +34,11 @@ impl<P: Policy> Node<P> {
     }
 
     /// Returns `true` if a [graceful shutdown](Self::handle_leave) has begun and a reachable peer
-    /// may still be waiting for a reply from this node.
+    /// may still be waiting for a reply from this node, or for writes that it has yet to send.
     pub fn is_awaited(&self) -> bool {
-        self.awaited_by.as_ref().is_some_and(|by| !by.is_empty())
+        self.awaited_by
+            .as_ref()
+            .is_some_and(|by| !by.is_empty() || self.links.have_unsent_pushes(self.now.elapsed_ms))
     }
 
     /// Records that `from` waits for no further reply, or has become unreachable.

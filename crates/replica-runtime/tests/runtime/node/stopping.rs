@@ -1,6 +1,7 @@
-//! Stopping a node whose disk hangs, or whose runtime ends first.
+//! Stopping a node that is busy, whose disk hangs, or whose runtime ends first.
 
 use replica_runtime::disk::{StoreSettings, SyncPolicy};
+use replica_runtime::stores::Gossip;
 use replica_runtime::{Builder, Error, Node, NodeState};
 use std::net::TcpListener;
 use std::path::Path;
@@ -135,4 +136,67 @@ fn end_of_the_runtime_unlocks_the_directory_of_a_node_without_a_cluster() -> Tes
     runtime(false).block_on(builder().start::<Text>())?;
     assert_eq!(kept.status().state, NodeState::Stopped);
     Ok(())
+}
+
+/// Makes a burst of writes that need no second replica, shuts the writer down and ends its runtime.
+fn assert_peer_gets_the_last_writes(builders: impl Fn([TcpListener; 2]) -> [Builder; 2]) {
+    let runtime = Runtime::new().expect("a runtime");
+    for (keys, bytes) in [(2, 500_000), (10, 10_000), (10, 100_000), (500, 64)] {
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+        let [peer, writer] = builders(listeners);
+        let peer = runtime.block_on(peer.start::<Gossip>()).expect("it starts");
+        let write = async {
+            let writer = writer.start::<Gossip>().await?;
+            writer.put("first", "v").await?;
+            until(async || peer.status().keys == 1).await;
+            for key in 0..keys {
+                writer.put(key.to_string(), vec![7; bytes]).await?;
+            }
+            writer.shutdown().await;
+            TestResult::Ok(())
+        };
+        let own = runtime::Builder::new_current_thread().enable_all().build();
+        own.expect("a runtime").block_on(write).expect("it writes");
+        runtime.block_on(until(async || peer.status().keys == keys + 1));
+    }
+}
+
+#[test]
+fn shutdown_hands_the_last_writes_to_fixed_peers() {
+    assert_peer_gets_the_last_writes(|listeners| {
+        let address = |id: u32| listeners[id as usize - 1].local_addr().expect("bound");
+        let peers = [1, 2].map(|id| (id, address(id)));
+        let [one, other] = listeners;
+        [(1, one), (2, other)].map(|(id, own)| Node::builder(id).peers(peers).listener(own))
+    });
+}
+
+#[test]
+fn shutdown_hands_the_last_writes_to_gossip_members() {
+    assert_peer_gets_the_last_writes(|listeners| {
+        let seed = listeners[0].local_addr().expect("bound");
+        listeners.map(|own| Node::gossip([seed]).listener(own))
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_during_a_shutdown_say_that_the_node_has_stopped() {
+    let directory = tempfile::tempdir().expect("a directory");
+    for _ in 0..5 {
+        let node = start(alone(directory.path(), SyncPolicy::Always)).await;
+        put(&node).await;
+        let writer = tokio::spawn({
+            let node = node.clone();
+            async move {
+                loop {
+                    match node.put("k", &text("v")).await {
+                        Err(error) if !error.may_take_effect() => break error,
+                        _ => {}
+                    }
+                }
+            }
+        });
+        node.shutdown().await;
+        assert_eq!(writer.await.expect("no panic"), Error::Stopped);
+    }
 }

@@ -157,6 +157,10 @@ impl<P: Policy> Link<P> {
         !self.collected.is_empty()
     }
 
+    pub(super) fn has_unsent_pushes(&self) -> bool {
+        self.has_collected() || self.lanes.iter().any(Lane::has_held_pushes)
+    }
+
     /// Adds a push to those that travel together.
     pub(super) fn collect(
         &mut self,

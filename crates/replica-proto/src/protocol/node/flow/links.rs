@@ -119,6 +119,12 @@ impl<P: Policy> Links<P> {
             .is_some_and(|link| link.is_congested(now_ms))
     }
 
+    /// Returns whether pushes wait for a peer that has not stalled.
+    pub(crate) fn have_unsent_pushes(&self, now_ms: u64) -> bool {
+        let mut links = self.links.values();
+        links.any(|link| link.has_unsent_pushes() && !link.is_stalled(now_ms))
+    }
+
     pub(crate) fn unacknowledged(&self, now_ms: u64) -> Unacknowledged {
         let mut unacknowledged = Unacknowledged::default();
         for peer in &self.active {
