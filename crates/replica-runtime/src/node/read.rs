@@ -11,15 +11,16 @@ use smallvec::SmallVec;
 use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use tokio::task::coop;
 
 use super::call::{Job, Options};
 use super::{Call, Engine, Error};
 use crate::net::BoxFuture;
 use crate::system::unix_ms;
 
-/// The reads on one thread after which one of them lets other tasks run.
-const READS_PER_YIELD: u32 = 1 << 10;
+/// The reads at level `One` on one thread after which one of them lets other tasks run.
+const READS_PER_YIELD: u32 = 1 << 8;
 
 /// A reference to the engine that belongs to one handle. Reads through different handles then
 /// update different reference counts, in different cache lines.
@@ -136,9 +137,8 @@ where
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if matches!(&*self, Self::Unpolled(..)) && is_time_to_yield() {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
+        if let Self::Unpolled(_, options) = &*self {
+            ready!(poll_turn(options.level, context));
         }
         let mut request = match self.take() {
             Self::Unpolled(target, mut options) => match target.look_up(&mut options, false) {
@@ -154,12 +154,18 @@ where
     }
 }
 
-/// Counts a read. Programs may repeat one until another task on their thread has made a change.
+/// Sometimes lets other tasks run, because programs may repeat a read until one has made a change.
 ///
-/// tokio's own budget would hang a task that blocks on reads with another executor.
-fn is_time_to_yield() -> bool {
+/// A task may block on reads at level `One` with another executor, which tokio's budget would hang.
+fn poll_turn(level: Level, context: &mut Context<'_>) -> Poll<()> {
     thread_local!(static READS: Cell<u32> = const { Cell::new(0) });
-    let reads = READS.get().wrapping_add(1);
-    READS.set(reads);
-    reads.is_multiple_of(READS_PER_YIELD)
+    if level != Level::One {
+        return coop::poll_proceed(context).map(|budget| budget.made_progress());
+    }
+    READS.set((READS.get() + 1) % READS_PER_YIELD);
+    if READS.get() == 0 {
+        context.waker().wake_by_ref();
+        return Poll::Pending;
+    }
+    Poll::Ready(())
 }

@@ -255,13 +255,18 @@ async fn read_optimised_get_is_local_and_lets_other_tasks_run() -> TestResult {
 async fn loop_of_local_reads_lets_other_tasks_run() -> TestResult {
     // This runtime has one thread, which the writer and all nodes need too.
     let cluster = Cluster::<Gossip>::start_with(3, patient).await;
-    let writer = tokio::spawn(cluster.node(1).put("k", "v").into_future());
-    let mut reads = 0;
-    while cluster.node(2).get("k").await?.is_none() {
-        reads += 1;
-        assert!(reads < 5_000_000, "the writer does not get to run");
-    }
-    Ok(writer.await??)
+    let node = cluster.node(2).clone();
+    let reader = tokio::spawn(async move {
+        for _ in 0..5_000_000 {
+            if node.get("k").await != Ok(None) {
+                return true;
+            }
+        }
+        false
+    });
+    cluster.node(1).put("k", "v").await?;
+    assert!(reader.await?, "the writer does not get to run");
+    Ok(())
 }
 
 #[tokio::test]

@@ -218,11 +218,7 @@ impl<M> Lane<M> {
     }
 
     pub(super) fn has_held(&self) -> bool {
-        !self.awaited.messages.is_empty() || self.has_held_pushes()
-    }
-
-    pub(super) fn has_held_pushes(&self) -> bool {
-        !self.pushes.messages.is_empty()
+        !self.awaited.messages.is_empty() || !self.pushes.messages.is_empty()
     }
 
     /// Drops the held messages of each kind whose oldest was produced before `before_ms`.
