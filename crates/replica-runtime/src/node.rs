@@ -273,7 +273,7 @@ impl<V: Value> Node<V> {
     /// Stops the node, for all of its handles.
     ///
     /// For up to 2 s, the node replies to the requests that its peers have forwarded, and sends them
-    /// its last writes. It then syncs and closes its store, and releases its directory and its port.
+    /// its queued writes. It then syncs and closes its store, and releases its directory and its port.
     /// Its own requests that still wait for peers fail. A gossip node also tells the other
     /// [members](Self::members) that it leaves.
     ///

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::{self, Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::changes::Changes;
@@ -66,8 +67,14 @@ impl Drop for Stopper {
 impl Running {
     async fn stop_when(self, requested: CancellationToken) {
         requested.cancelled().await;
+        // Gossip members stop dialling one that has left, so its last writes go first.
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        if let Some(control) = self.host.control() {
+            let _late = time::timeout_at(deadline, control.leave()).await;
+        }
+        let remaining = deadline.saturating_duration_since(Instant::now());
         self.notices.leave().await;
-        self.host.stop_within(LEAVE_TIMEOUT, self.stall_limit).await;
+        self.host.stop_within(remaining, self.stall_limit).await;
     }
 }
 

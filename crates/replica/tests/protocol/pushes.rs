@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
-use replica::api::{PartitionId, RequestId, SiblingWrite};
+use replica::api::{OperationId, PartitionId, RequestId, SiblingWrite};
 use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now};
 use replica::storage::StorageError;
 use replica::{Command, Config, Level, Lww, MultiValue, NodeId, Policy, Request};
@@ -217,6 +217,21 @@ fn node_that_shuts_down_waits_until_its_pushes_have_room() {
         assert!(!pair.nodes[0].is_awaited());
         assert_eq!(sent, keys, "{bytes} bytes each");
     }
+}
+
+#[test]
+fn node_that_shuts_down_waits_for_its_writes_with_idempotency_keys() {
+    let mut pair = Pair::<Lww>::new(1, false);
+    for id in 1..=10 {
+        let put = Command::put(id.to_string().into(), vec![7; 10_000].into());
+        let request = Request::new(put, Level::One).named(OperationId::new(id.into()));
+        pair.nodes[0].handle_request(RequestId(id), request, pair.now);
+        pair.take_outputs(0);
+    }
+    pair.nodes[0].handle_leave();
+    assert!(pair.keys_in_flight().len() < 10 && pair.nodes[0].is_awaited());
+    pair.assert_converges("after the leave");
+    assert!(!pair.nodes[0].is_awaited());
 }
 
 #[test]

@@ -11,7 +11,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::node::{HOUR, LIMIT, TestResult, Text, text, until};
+use crate::node::{HOUR, LIMIT, TestResult, Text, patient, text, until};
 
 fn alone(directory: &Path, policy: SyncPolicy) -> Builder {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -100,7 +100,7 @@ fn end_of_the_runtime_stops_the_node_and_unlocks_its_directory() -> TestResult {
     for policy in [SyncPolicy::Always, SyncPolicy::None, interval] {
         for is_threaded in [false, true] {
             let directory = tempfile::tempdir()?;
-            let builder = || crate::node::patient(1, alone(directory.path(), policy));
+            let builder = || patient(1, alone(directory.path(), policy));
             let first = runtime(is_threaded);
             let kept = first.block_on(start(builder()));
             first.block_on(put(&kept));
@@ -144,9 +144,11 @@ fn assert_peer_gets_the_last_writes(builders: impl Fn([TcpListener; 2]) -> [Buil
     for (keys, bytes) in [(2, 500_000), (10, 10_000), (10, 100_000), (500, 64)] {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let [peer, writer] = builders(listeners);
-        let peer = runtime.block_on(peer.start::<Gossip>()).expect("it starts");
+        let peer = runtime
+            .block_on(patient(1, peer).start::<Gossip>())
+            .expect("it starts");
         let write = async {
-            let writer = writer.start::<Gossip>().await?;
+            let writer = patient(2, writer).start::<Gossip>().await?;
             writer.put("first", "v").await?;
             until(async || peer.status().keys == 1).await;
             for key in 0..keys {

@@ -157,8 +157,8 @@ impl<P: Policy> Link<P> {
         !self.collected.is_empty()
     }
 
-    pub(super) fn has_unsent_pushes(&self) -> bool {
-        self.has_collected() || self.lanes.iter().any(Lane::has_held_pushes)
+    pub(super) fn has_unsent(&self) -> bool {
+        self.has_collected() || self.lanes.iter().any(Lane::has_held)
     }
 
     /// Adds a push to those that travel together.

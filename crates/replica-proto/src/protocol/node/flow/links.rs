@@ -119,10 +119,10 @@ impl<P: Policy> Links<P> {
             .is_some_and(|link| link.is_congested(now_ms))
     }
 
-    /// Returns whether pushes wait for a peer that has not stalled.
-    pub(crate) fn have_unsent_pushes(&self, now_ms: u64) -> bool {
+    /// Returns whether messages wait for a peer that has not stalled.
+    pub(crate) fn have_unsent(&self, now_ms: u64) -> bool {
         let mut links = self.links.values();
-        links.any(|link| link.has_unsent_pushes() && !link.is_stalled(now_ms))
+        links.any(|link| link.has_unsent() && !link.is_stalled(now_ms))
     }
 
     pub(crate) fn unacknowledged(&self, now_ms: u64) -> Unacknowledged {
