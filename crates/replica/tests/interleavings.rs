@@ -92,15 +92,15 @@ fn majority_read_finds_an_acknowledged_write_while_its_coordinator_loses_its_dat
     explore(|| {
         let store = MajorityStore::from(cluster());
         // Node 3 misses the write, so it agrees with node 1 once that is empty.
-        store.partition(&[1, 2], &[3]);
+        store.cluster().cut(NodeId(1), NodeId(3));
         assert_eq!(store.node(1).insert("k", "v"), Ok(()));
+        store.heal();
         let readers = [2, 3].map(|node| {
             let node = store.node(node);
             thread::spawn(move || node.get("k"))
         });
         store.fail(1);
         assert_eq!(store.recover(1), Ok(()));
-        store.heal();
         for reader in readers {
             let read = reader.join().expect("it is answered");
             assert_ne!(read, Ok(None));
