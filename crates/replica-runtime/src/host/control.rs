@@ -230,7 +230,7 @@ impl Control {
     }
 
     /// Prepares a shutdown: asks the peers to forward their requests to other nodes, and waits
-    /// until no peer expects a reply from this node, and no write waits for room on a link.
+    /// until no peer expects a reply from this node, and no message waits for room on a link.
     pub async fn leave(&self) {
         while self.apply(Signal::Leave).await && self.health.is_awaited.load(Relaxed) {
             time::sleep(LEAVE_INTERVAL).await;
