@@ -125,7 +125,8 @@ fn first_push_goes_at_once_and_later_ones_share_a_message() {
 
 #[test]
 fn overwritten_values_are_left_out_and_leave_no_gap() {
-    for (writes, bytes) in [(3, 1), (100, 64), (1_000, 64), (5_000, 64), (50, 20_000)] {
+    let small = [(3, 1), (100, 64), (1_000, 64), (5_000, 64), (50, 20_000)];
+    for (writes, bytes) in small.into_iter().chain([(50, 100_000)]) {
         let mut pair = Pair::new(1, false);
         (0..writes).for_each(|_| pair.put(0, 0, bytes));
         pair.tick();

@@ -101,11 +101,11 @@ impl<P: Policy> Collected<P> {
         Some(std::mem::replace(batch, Batch::new(push)).into_message())
     }
 
-    /// Takes a batch whose [`Size`] `has_room`.
-    pub(super) fn take(&mut self, has_room: [bool; 2]) -> Option<Measured<P>> {
-        let mut sizes = Size::ALL.into_iter().filter(|it| has_room[*it as usize]);
-        let (_, batch) = sizes.find_map(|size| self.batches[size as usize].pop_first())?;
-        Some(batch.into_message())
+    /// Takes the next batch of either [`Size`], if its bytes `have_room`.
+    pub(super) fn take(&mut self, mut have_room: impl FnMut(usize) -> bool) -> Option<Measured<P>> {
+        let mut next = self.batches.iter_mut().filter_map(BTreeMap::first_entry);
+        let entry = next.find(|entry| have_room(entry.get().message_bytes()))?;
+        Some(entry.remove().into_message())
     }
 
     #[cfg(feature = "sim")]
@@ -154,8 +154,12 @@ impl<P: Policy> Batch<P> {
         None
     }
 
+    const fn message_bytes(&self) -> usize {
+        self.bytes + self.overwritten * RANGE_BYTES
+    }
+
     fn into_message(mut self) -> Measured<P> {
-        let bytes = self.bytes + self.overwritten * RANGE_BYTES;
+        let bytes = self.message_bytes();
         let mut last = self.pushes.pop().expect("no batch is empty");
         last.cover_overwritten();
         if !self.pushes.is_empty()
@@ -316,7 +320,7 @@ mod tests {
             let mut sent = Vec::new();
             sent.extend(collected.add((earlier, 1), limits));
             sent.extend(collected.add((later, 1), limits));
-            sent.extend(collected.take([true; 2]));
+            sent.extend(collected.take(|_| true));
             assert_eq!(sent.len() == 1, senders[0] == senders[1], "row {row}");
             let envelopes = sent.iter().filter_map(|(it, _)| it.envelope());
             let values: usize = envelopes.map(|(_, it)| it.message.listings().len()).sum();

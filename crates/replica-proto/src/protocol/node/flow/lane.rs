@@ -68,9 +68,14 @@ impl<M> Lane<M> {
             .is_open(self.reserved + self.awaited.bytes, rule, now_ms)
     }
 
-    /// Returns whether a push could be sent now.
-    pub(super) fn has_room_for_push(&mut self, rule: Rule, now_ms: u64) -> bool {
-        self.pushes.messages.is_empty() && self.room.is_open(self.reserved, rule, now_ms)
+    /// Returns whether a push of `bytes` could be sent now. It must not close the room of a request
+    /// that has started, whose messages are still to come.
+    pub(super) fn has_room_for_push(&mut self, bytes: usize, rule: Rule, now_ms: u64) -> bool {
+        let planned = match self.reserved {
+            0 => 0,
+            reserved => reserved + bytes,
+        };
+        self.pushes.messages.is_empty() && self.room.is_open(planned, rule, now_ms)
     }
 
     /// Returns whether a read may start whose reply follows `promised` bytes of other replies.
@@ -91,14 +96,21 @@ impl<M> Lane<M> {
         rule: Rule,
         now_ms: u64,
     ) -> Option<M> {
-        let (held, planned) = match traffic {
+        let (has_room, held) = match traffic {
             Traffic::Awaited => {
                 self.reserved = self.reserved.saturating_sub(bytes);
-                (&mut self.awaited, 0)
+                let is_next = self.awaited.messages.is_empty();
+                (
+                    is_next && self.room.is_open(0, rule, now_ms),
+                    &mut self.awaited,
+                )
             }
-            Traffic::Push => (&mut self.pushes, self.reserved),
+            Traffic::Push => (
+                self.has_room_for_push(bytes, rule, now_ms),
+                &mut self.pushes,
+            ),
         };
-        if !held.messages.is_empty() || !self.room.is_open(planned, rule, now_ms) {
+        if !has_room {
             held.push(message, bytes, now_ms);
             return None;
         }

@@ -176,12 +176,9 @@ impl<P: Policy> Link<P> {
 
     /// Sends the collected pushes that have room.
     pub(super) fn send_collected(&mut self, now_ms: u64, send: &mut impl FnMut(MessageOf<P>)) {
-        while self.has_collected() {
-            let lanes = self.lanes.each_mut();
-            let has_room = lanes.map(|lane| lane.has_room_for_push(self.rule, now_ms));
-            let Some(batch) = self.collected.take(has_room) else {
-                return;
-            };
+        while let Some(batch) = self.collected.take(|bytes| {
+            self.lanes[Size::of(bytes) as usize].has_room_for_push(bytes, self.rule, now_ms)
+        }) {
             self.pushed_ms = Some(now_ms);
             self.pass_batch(batch, now_ms, send);
         }
