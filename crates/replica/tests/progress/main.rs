@@ -251,8 +251,8 @@ fn pipelining_client_is_not_refused_after_a_stall() {
     ]);
 }
 
-/// A large push that took the room of an admitted write would get that write's message dropped.
+/// If a large push took the room of a forwarded write, that write would be held and then dropped.
 #[test]
 fn push_leaves_the_room_of_a_forwarded_write() {
-    assert_all_pass([1_152, 1_188].map(|seed| Plan::draw(Store::Causal, seed)));
+    assert_all_pass([1_152, 1_166, 1_188].map(|seed| Plan::draw(Store::Causal, seed)));
 }

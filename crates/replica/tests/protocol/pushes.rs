@@ -190,6 +190,39 @@ fn other_messages_do_not_overtake_collected_pushes() {
 }
 
 #[test]
+fn collected_push_does_not_take_the_room_of_a_request() {
+    for bytes in [33_000, 40_000, 60_000] {
+        let mut pair = Pair::new(1, false);
+        pair.put(0, 0, 64);
+        pair.put(0, 1, bytes);
+        pair.call(0, Command::put("k".into(), "v".into()), Level::All);
+        let mut envelopes = pair.flights.iter().filter_map(|it| it.2.envelope());
+        let is_sent = envelopes.any(|(_, it)| matches!(it.message, Message::Write { .. }));
+        assert!(is_sent, "{bytes} bytes");
+        pair.assert_converges(&format!("{bytes} bytes"));
+    }
+}
+
+#[test]
+fn batch_that_has_grown_large_delays_no_small_push() {
+    let mut pair = Pair::new(2, false);
+    let placement = pair.nodes[0].config().placement();
+    let key_of = |partition| {
+        let is_there =
+            |key: &usize| placement.partition_of(key.to_string().as_bytes()) == partition;
+        (0..100).find(is_there).expect("a key of the partition")
+    };
+    let [first, second] = [0, 1].map(|partition| key_of(PartitionId(partition)));
+    pair.put(0, second, 100_000);
+    // Each overwritten write adds to the batch, which thus exceeds 64 KiB.
+    (0..100).for_each(|_| pair.put(0, first, 65_000));
+    pair.put(0, second, 64);
+    pair.tick();
+    assert_eq!(pair.keys_in_flight(), [1, 1]);
+    pair.assert_converges("");
+}
+
+#[test]
 fn node_that_shuts_down_keeps_no_push() {
     let mut pair = Pair::new(1, false);
     (0..3).for_each(|key| pair.put(0, key, 64));

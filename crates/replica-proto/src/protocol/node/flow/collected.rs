@@ -101,11 +101,15 @@ impl<P: Policy> Collected<P> {
         Some(std::mem::replace(batch, Batch::new(push)).into_message())
     }
 
-    /// Takes the next batch of either [`Size`], if its bytes `have_room`.
-    pub(super) fn take(&mut self, mut have_room: impl FnMut(usize) -> bool) -> Option<Measured<P>> {
-        let mut next = self.batches.iter_mut().filter_map(BTreeMap::first_entry);
-        let entry = next.find(|entry| have_room(entry.get().message_bytes()))?;
-        Some(entry.remove().into_message())
+    /// Takes the next batch of a [`Size`], if it `has_room` for its bytes.
+    pub(super) fn take(
+        &mut self,
+        mut has_room: impl FnMut(Size, usize) -> bool,
+    ) -> Option<Measured<P>> {
+        Size::ALL.into_iter().find_map(|size| {
+            let next = self.batches[size as usize].first_entry()?;
+            has_room(size, next.get().message_bytes()).then(|| next.remove().into_message())
+        })
     }
 
     #[cfg(feature = "sim")]
@@ -320,7 +324,7 @@ mod tests {
             let mut sent = Vec::new();
             sent.extend(collected.add((earlier, 1), limits));
             sent.extend(collected.add((later, 1), limits));
-            sent.extend(collected.take(|_| true));
+            sent.extend(collected.take(|_, _| true));
             assert_eq!(sent.len() == 1, senders[0] == senders[1], "row {row}");
             let envelopes = sent.iter().filter_map(|(it, _)| it.envelope());
             let values: usize = envelopes.map(|(_, it)| it.message.listings().len()).sum();

@@ -68,13 +68,18 @@ impl<M> Lane<M> {
             .is_open(self.reserved + self.awaited.bytes, rule, now_ms)
     }
 
-    /// Returns whether a push of `bytes` could be sent now. It must not close the room of a request
-    /// that has started, whose messages are still to come.
-    pub(super) fn has_room_for_push(&mut self, bytes: usize, rule: Rule, now_ms: u64) -> bool {
-        let planned = match self.reserved {
-            0 => 0,
-            reserved => reserved + bytes,
-        };
+    /// Returns whether a push of `bytes` could be sent now.
+    ///
+    /// It must leave room if it `is_followed` by another message, or by those of a started request.
+    pub(super) fn has_room_for_push(
+        &mut self,
+        bytes: usize,
+        is_followed: bool,
+        rule: Rule,
+        now_ms: u64,
+    ) -> bool {
+        let leaves_room = is_followed || self.reserved > 0;
+        let planned = self.reserved + if leaves_room { bytes } else { 0 };
         self.pushes.messages.is_empty() && self.room.is_open(planned, rule, now_ms)
     }
 
@@ -106,7 +111,7 @@ impl<M> Lane<M> {
                 )
             }
             Traffic::Push => (
-                self.has_room_for_push(bytes, rule, now_ms),
+                self.has_room_for_push(bytes, false, rule, now_ms),
                 &mut self.pushes,
             ),
         };

@@ -174,10 +174,15 @@ impl<P: Policy> Link<P> {
         }
     }
 
-    /// Sends the collected pushes that have room.
-    pub(super) fn send_collected(&mut self, now_ms: u64, send: &mut impl FnMut(MessageOf<P>)) {
-        while let Some(batch) = self.collected.take(|bytes| {
-            self.lanes[Size::of(bytes) as usize].has_room_for_push(bytes, self.rule, now_ms)
+    /// Sends the collected pushes that have room, and leave some if they `are_followed`.
+    pub(super) fn send_collected(
+        &mut self,
+        are_followed: bool,
+        now_ms: u64,
+        send: &mut impl FnMut(MessageOf<P>),
+    ) {
+        while let Some(batch) = self.collected.take(|size, bytes| {
+            self.lanes[size as usize].has_room_for_push(bytes, are_followed, self.rule, now_ms)
         }) {
             self.pushed_ms = Some(now_ms);
             self.pass_batch(batch, now_ms, send);
@@ -237,7 +242,7 @@ impl<P: Policy> Link<P> {
         self.send_held(Traffic::Push, now_ms, send);
         let waits = may_wait && self.pushed_ms == Some(now_ms);
         if !waits {
-            self.send_collected(now_ms, send);
+            self.send_collected(false, now_ms, send);
         }
         for size in Size::ALL {
             if self.lanes[size as usize].is_last_mark_due(self.rule) {

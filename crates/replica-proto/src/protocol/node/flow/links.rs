@@ -368,7 +368,7 @@ impl<P: Policy> Links<P> {
         self.links.values_mut().for_each(Link::drop_held);
     }
 
-    /// Collects a push, or passes any other message on behind the collected pushes that have room.
+    /// Collects a push, or passes any other message on behind the collected pushes that leave room.
     fn pass_message(
         &mut self,
         to: NodeId,
@@ -379,7 +379,7 @@ impl<P: Policy> Links<P> {
         let send = &mut sender(to, outputs);
         let Some((traffic, bytes)) = traffic::of::<P>(&message) else {
             if let Some(link) = self.links.get_mut(&to) {
-                link.send_collected(now_ms, send);
+                link.send_collected(true, now_ms, send);
             }
             return send(message);
         };
@@ -390,7 +390,7 @@ impl<P: Policy> Links<P> {
         if may_collect && link.is_acknowledging() {
             link.collect((message, bytes), limits, now_ms, send);
         } else {
-            link.send_collected(now_ms, send);
+            link.send_collected(true, now_ms, send);
             link.pass((message, traffic, bytes), now_ms, send);
         }
     }
