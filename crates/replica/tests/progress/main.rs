@@ -194,6 +194,12 @@ fn forwarded_sloppy_read_beside_a_slow_replica_replies_in_time() {
     }]);
 }
 
+/// Each read waits for the slow replica for longer than a span, so its room cannot grow.
+#[test]
+fn large_sloppy_reads_beside_a_slow_replica_do_not_wait_for_each_other() {
+    assert_all_pass([178, 187, 217, 1_196].map(|seed| Plan::draw(Store::Timestamped, seed)));
+}
+
 #[test]
 fn forwarded_reads_that_query_replicas_start_at_the_pace_of_their_replies() {
     assert_all_pass([Plan {

@@ -211,7 +211,9 @@ impl<P: Policy> Forwards<P> {
         let epoch = self.epochs.get(&owners[asked]).copied();
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
         let mut charge = Charge::new(owners[asked], forwarded.level, charged_bytes);
-        if !forwarded.command.is_write() {
+        // A sloppy read may wait for a slow replica, so its duration says nothing about the link.
+        let is_measured = !is_sloppy_read(&forwarded);
+        if is_measured && !forwarded.command.is_write() {
             // Reads that are sent faster than their replies can return only time out at the replica.
             charge.bytes += self.reply_bytes;
         }
@@ -220,7 +222,7 @@ impl<P: Policy> Forwards<P> {
             share: None,
             number,
             since_ms: now.elapsed_ms,
-            is_measured: !is_sloppy_read(&forwarded),
+            is_measured,
         };
         self.replicas.begin(&mut stay);
         let pending = Pending {
