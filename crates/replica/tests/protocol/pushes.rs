@@ -204,6 +204,22 @@ fn collected_push_does_not_take_the_room_of_a_request() {
 }
 
 #[test]
+fn large_push_is_not_postponed_by_small_ones_that_precede_requests() {
+    let mut pair = Pair::new(1, false);
+    pair.put(0, 0, 64);
+    pair.put(0, 1, 100_000);
+    // A driver handles the timers and all inputs before it takes the outputs.
+    pair.now.elapsed_ms += 1;
+    pair.nodes[0].handle_timeout(pair.now);
+    for (id, level) in [(10, Level::One), (11, Level::All)] {
+        let put = Command::put(id.to_string().into(), "v".into());
+        pair.nodes[0].handle_request(RequestId(id), Request::new(put, level), pair.now);
+    }
+    pair.take_outputs(0);
+    assert_eq!(pair.keys_in_flight(), [1; 4]);
+}
+
+#[test]
 fn batch_that_has_grown_large_delays_no_small_push() {
     let mut pair = Pair::new(2, false);
     let placement = pair.nodes[0].config().placement();

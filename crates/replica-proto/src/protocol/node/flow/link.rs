@@ -36,7 +36,7 @@ pub(super) struct Link<P: Policy> {
     peer: Peer,
     lanes: [Lane<MessageOf<P>>; 2],
     collected: Collected<P>,
-    /// When collected pushes last went out, unless the peer has sent anything since.
+    /// When collected pushes last went out alone, unless the peer has sent anything since.
     pushed_ms: Option<u64>,
     pub(super) rule: Rule,
     /// The shortest time in which the peer has committed and acknowledged anything.
@@ -184,7 +184,10 @@ impl<P: Policy> Link<P> {
         while let Some(batch) = self.collected.take(|size, bytes| {
             self.lanes[size as usize].has_room_for_push(bytes, are_followed, self.rule, now_ms)
         }) {
-            self.pushed_ms = Some(now_ms);
+            // Otherwise steady requests would postpone a batch that cannot precede them for ever.
+            if !are_followed {
+                self.pushed_ms = Some(now_ms);
+            }
             self.pass_batch(batch, now_ms, send);
         }
     }
