@@ -231,8 +231,8 @@ impl<P: Policy> Link<P> {
     /// Ends a run of messages with the pushes that may go, and with the marks that it needs. Returns
     /// whether collected pushes wait for the next millisecond.
     ///
-    /// If they `may_wait`, they do so when others have gone out in this millisecond, and the peer has
-    /// sent nothing since.
+    /// If they `may_wait`, they do so when others have gone out alone in this millisecond, and the
+    /// peer has sent nothing since.
     pub(super) fn finish(
         &mut self,
         may_wait: bool,
