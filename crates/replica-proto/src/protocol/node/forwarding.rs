@@ -18,6 +18,10 @@ use replicas::{Replicas, Stay};
 /// The latest reply makes up this part of the average size of a reply.
 const REPLY_SAMPLES: usize = 4;
 
+/// The most room that the reply to a sloppy read takes. Beside a slow replica, such reads take
+/// longer than a span, so their room cannot grow. The least room must then hold about 16 of them.
+const MOST_SLOPPY_REPLY_BYTES: usize = 2 << 10;
+
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
     pending: BTreeMap<u64, Pending<P>>,
@@ -211,9 +215,10 @@ impl<P: Policy> Forwards<P> {
         let epoch = self.epochs.get(&owners[asked]).copied();
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
         let mut charge = Charge::new(owners[asked], forwarded.level, charged_bytes);
-        // A sloppy read may wait for a slow replica, so its duration says nothing about the link.
         let is_measured = !is_sloppy_read(&forwarded);
-        if is_measured && !forwarded.command.is_write() {
+        if !is_measured {
+            charge.bytes += self.reply_bytes.min(MOST_SLOPPY_REPLY_BYTES);
+        } else if !forwarded.command.is_write() {
             // Reads that are sent faster than their replies can return only time out at the replica.
             charge.bytes += self.reply_bytes;
         }
