@@ -215,8 +215,7 @@ impl<P: Policy> Forwards<P> {
         let epoch = self.epochs.get(&owners[asked]).copied();
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
         let mut charge = Charge::new(owners[asked], forwarded.level, charged_bytes);
-        let is_measured = !is_sloppy_read(&forwarded);
-        if !is_measured {
+        if is_sloppy_read(&forwarded) {
             charge.bytes += self.reply_bytes.min(MOST_SLOPPY_REPLY_BYTES);
         } else if !forwarded.command.is_write() {
             // Reads that are sent faster than their replies can return only time out at the replica.
@@ -227,7 +226,7 @@ impl<P: Policy> Forwards<P> {
             share: None,
             number,
             since_ms: now.elapsed_ms,
-            is_measured,
+            is_measured: !is_sloppy_read(&forwarded),
         };
         self.replicas.begin(&mut stay);
         let pending = Pending {

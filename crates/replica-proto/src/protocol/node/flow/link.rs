@@ -184,7 +184,7 @@ impl<P: Policy> Link<P> {
         while let Some(batch) = self.collected.take(|size, bytes| {
             self.lanes[size as usize].has_room_for_push(bytes, are_followed, self.rule, now_ms)
         }) {
-            // Otherwise steady requests would postpone a batch that cannot precede them for ever.
+            // Otherwise steady requests would keep postponing a batch that cannot precede them.
             if !are_followed {
                 self.pushed_ms = Some(now_ms);
             }
