@@ -179,28 +179,24 @@ impl<K: Ord + Clone> Exceptions<K> {
     #[cfg(feature = "serde")]
     pub(crate) fn of_steps(steps: Vec<(Interval<K>, CausalContext)>) -> Self {
         let contexts = steps.iter().map(|(_, context)| context);
-        let mut exceptions = Self {
-            steps: BTreeMap::new(),
-            // Collect all ranges at once. Joining the contexts one by one could be quadratic.
-            named: contexts.flat_map(CausalContext::ranges).collect(),
-            len: 0,
-        };
+        // Collect all ranges at once. Joining the contexts one by one could be quadratic.
+        let named = contexts.flat_map(CausalContext::ranges).collect();
+        let len = steps.iter().filter(|(_, step)| !step.is_empty()).count();
+        let nothing = Arc::<CausalContext>::default();
+        let mut sorted: Vec<(Cut<K>, _)> = Vec::with_capacity(2 * steps.len());
         for (interval, context) in steps {
-            exceptions
-                .steps
-                .insert(interval.start().clone(), Arc::new(context));
+            // No gap lies between adjacent ranges.
+            sorted.pop_if(|(end, _)| end == interval.start());
+            sorted.push((interval.start().clone(), Arc::new(context)));
             if *interval.end() != Cut::AboveAll {
-                exceptions
-                    .steps
-                    .insert(interval.end().clone(), Arc::default());
+                sorted.push((interval.end().clone(), Arc::clone(&nothing)));
             }
         }
-        exceptions.len = exceptions
-            .steps
-            .values()
-            .filter(|step| !step.is_empty())
-            .count();
-        exceptions
+        Self {
+            steps: sorted.into_iter().collect(),
+            named,
+            len,
+        }
     }
 
     /// Whether the steps are in normal form and hold exactly `count` exceptions.
@@ -332,6 +328,11 @@ mod tests {
                 prop_assert_eq!(everywhere[0].0.start(), &Cut::BelowAll);
                 prop_assert!(everywhere.windows(2).all(|w| w[0].0.end() == w[1].0.start()));
                 prop_assert_eq!(exceptions.iter().count(), exceptions.len());
+                #[cfg(feature = "serde")]
+                {
+                    let ranges = exceptions.iter().map(|(keys, c)| (keys, CausalContext::clone(c)));
+                    prop_assert_eq!(&Exceptions::of_steps(ranges.collect()), &exceptions);
+                }
             }
         }
     }
