@@ -148,6 +148,14 @@ impl<K: Ord + Clone> Knowledge<K> {
         self.exceptions.iter()
     }
 
+    /// Returns the union of the exceptions: the events that are known for some keys, but not all.
+    ///
+    /// Only for the crate `replica`. Any release may remove it.
+    #[doc(hidden)]
+    pub const fn excepted(&self) -> &CausalContext {
+        self.exceptions.named()
+    }
+
     /// Splits `interval` into ranges whose keys share one causal context, and returns each range
     /// with its context.
     pub fn within(&self, interval: &Interval<K>) -> Vec<(Interval<K>, Known<'_>)> {

@@ -13,9 +13,9 @@ mod audit;
 mod index;
 mod recent;
 
+use crdt::ReplicaId;
 use crdt::causal::{CausalContext, Cell as _};
 use crdt::store::Cut;
-use crdt::{Lattice as _, ReplicaId};
 use std::collections::BTreeMap;
 
 use super::context::Context;
@@ -204,20 +204,19 @@ fn trimmable<P: Policy>(cx: &Context<P>, known_to_all: CausalContext) -> CausalC
 ///
 /// While it lacks earlier writes, each pushed one that needs a causal context leaves an exception,
 /// which every later join visits. A gossip node is pushed only some of each peer's writes.
+///
+/// This runs for each message, and so must not visit the exceptions.
 pub(super) fn lags<P: Policy>(cx: &Context<P>) -> bool {
     if P::Cell::PROVES_ITSELF {
         return false;
     }
     let knowledge = cx.local.knowledge();
     let count = knowledge.exception_count();
-    let fills_a_chunk = |beyond: &CausalContext| beyond.event_count() > cx.config.chunk_keys as u64;
     count >= MAX_PUSHED_EXCEPTIONS
         && (cx.is_gossip()
             || cx.fetcher.is_behind()
             || count >= cx.config.max_exceptions / 8
-            || knowledge
-                .exceptions()
-                .any(|(_, beyond)| fills_a_chunk(beyond)))
+            || knowledge.excepted().event_count() > cx.config.chunk_keys as u64)
 }
 
 /// Returns whether the additional causal contexts of key ranges (the *exceptions*) exceed their
@@ -241,13 +240,10 @@ fn has_too_many_exceptions<P: Policy>(cx: &Context<P>) -> bool {
 ///
 /// A transfer cannot remove an exception whose events no peer has in its base.
 fn transfer_source<P: Policy>(cx: &Context<P>) -> Option<NodeId> {
-    let mut excepted = CausalContext::default();
-    for (_, beyond) in cx.local.knowledge().exceptions() {
-        excepted.join(beyond);
-    }
+    let excepted = cx.local.knowledge().excepted();
     let bases = cx.peers().bases();
     let helpful = bases
-        .map(|(node, base)| (base.intersection(&excepted).event_count(), node))
+        .map(|(node, base)| (base.intersection(excepted).event_count(), node))
         .filter(|(events, node)| *events > 0 && cx.peers().is_reachable(*node));
     helpful.max().map(|(_, node)| node)
 }
