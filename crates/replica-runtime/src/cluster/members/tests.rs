@@ -22,6 +22,10 @@ fn live(seed: u64, size: usize, allowance: u64, partition_ms: u64) {
     let mut world = World::new(seed, size + 1);
     world.loss = 0.1;
     world.settle("forming", 10_000 * allowance);
+    // Until a member has the data, each tick searches the whole list for one.
+    for process in &mut world.processes {
+        process.members.set_synced();
+    }
     world.run(5_000);
     let degrees = world.degrees();
     assert!(degrees.iter().all(|links| *links <= 8), "{degrees:?}");
