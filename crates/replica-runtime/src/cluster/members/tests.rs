@@ -22,7 +22,7 @@ fn live(seed: u64, size: usize, allowance: u64, partition_ms: u64) {
     let mut world = World::new(seed, size + 1);
     world.loss = 0.1;
     world.settle("forming", 10_000 * allowance);
-    // Until a member has the data, each tick searches the whole list for one.
+    // Real members sync within seconds. While none has, each tick visits the whole list.
     for process in &mut world.processes {
         process.members.set_synced();
     }
