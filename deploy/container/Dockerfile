@@ -1,4 +1,4 @@
-# Build from the root of the repository: docker build -f deploy/container/Dockerfile -t replicad:0.1.5 .
+# Build from the root of the repository: docker build -f deploy/container/Dockerfile -t replicad:0.2.0 .
 FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .

@@ -2,7 +2,7 @@
 name: replicad
 
 x-node: &node
-  image: replicad:0.1.5
+  image: replicad:0.2.0
   pull_policy: never
   depends_on:
     init: { condition: service_completed_successfully }
@@ -16,7 +16,7 @@ x-node: &node
 
 services:
   init:
-    image: replicad:0.1.5
+    image: replicad:0.2.0
     pull_policy: build
     build: { context: ../.., dockerfile: deploy/container/Dockerfile }
     working_dir: /etc/replicad

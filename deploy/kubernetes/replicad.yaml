@@ -45,7 +45,7 @@ spec:
       # Compaction needs a stopped node. The file `compact` on the volume requests it.
       initContainers:
         - name: compact
-          image: &image replicad:0.1.5 # Push the image to your registry, and name it here.
+          image: &image replicad:0.2.0 # Push the image to your registry, and name it here.
           command: [sh, -c, "if test -e compact; then rm compact && replicad compact --config /etc/replicad/node.toml; fi"]
           resources: &resources
             requests: { cpu: 500m, memory: 2Gi }
