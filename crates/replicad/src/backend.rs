@@ -22,8 +22,8 @@ use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
 use crate::limits::Limits;
 use crate::model::store::{
-    ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
-    RecordProbe, ScanError, ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError,
+    ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 use replica_runtime::cluster::ClusterId;
@@ -60,27 +60,7 @@ pub trait Backend: Send + Sync + 'static {
     /// executes its lists of steps in the order of the calls. The order has two exceptions. A
     /// request of `submit` can overtake earlier steps that are still reading the key from other
     /// replicas, and a read can see the effect of steps that were submitted after it.
-    ///
-    /// Steps fail until the cluster [is upgraded](Self::is_upgraded).
-    fn submit_steps(&self, request: StepRequest) -> PendingSteps {
-        let _ = request;
-        Box::pin(ready(Err(NotUpgraded::default().into())))
-    }
-
-    /// Returns whether this node knows that no node runs version 0.1.0. The result never changes
-    /// back to `false`.
-    fn is_upgraded(&self) -> bool {
-        self.check_upgraded().is_ok()
-    }
-
-    /// Checks that the cluster [is upgraded](Self::is_upgraded).
-    ///
-    /// # Errors
-    /// Fails if a node may still run version 0.1.0. The error names the nodes that do, and those
-    /// whose version is unknown.
-    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        Err(NotUpgraded::default())
-    }
+    fn submit_steps(&self, request: StepRequest) -> PendingSteps;
 
     /// Executes a read at level `One` immediately, if the durable state of the local replica can
     /// satisfy it. After `None`, the caller must [`submit`](Self::submit) the request.
@@ -192,13 +172,7 @@ pub trait Backend: Send + Sync + 'static {
         after: Option<Bytes>,
         limit: usize,
         level: Level,
-    ) -> BoxFuture<Result<KeyPage, ScanError>> {
-        let _ = level;
-        let page = self
-            .owns_everything()
-            .then(|| self.scan_kinds(after, limit));
-        Box::pin(async { Ok(page.ok_or(ScanError::LocalOnly)?.await?) })
-    }
+    ) -> BoxFuture<Result<KeyPage, ScanError>>;
 
     /// Returns how many keys have a value in the local replica. A key that is in both keyspaces may
     /// count twice.
@@ -432,8 +406,7 @@ pub struct NodeStatus {
     /// With more partitions, it is a count of the writes.
     ///
     /// Notes on the node's condition may follow in the same string, each after a semicolon. Read
-    /// them with [`membership`](Self::membership), [`is_upgrade_pending`](Self::is_upgrade_pending)
-    /// and [`impairments`](Self::impairments).
+    /// them with [`membership`](Self::membership) and [`impairments`](Self::impairments).
     pub context: String,
     /// The number of key ranges that need their own causal context, summed over the node's
     /// partitions. For such a range, the node has seen writes that are not yet in the causal

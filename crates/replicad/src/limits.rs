@@ -132,3 +132,6 @@ pub(crate) const REQUEST_TIMEOUT_MS: u64 = 2_000;
 /// Replicas accept requests for keys up to this size. The front end enforces the configured limit,
 /// which must not make older, larger keys inaccessible.
 pub(crate) const MAX_STORED_KEY_BYTES: usize = 32 * MIB;
+
+/// The size of a set that is accepted under all settings. Every store may hold such a set.
+pub(crate) const MIN_SET_BYTES: usize = 1 << 20;

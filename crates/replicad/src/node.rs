@@ -28,7 +28,6 @@ mod summary;
 #[cfg(test)]
 mod tests;
 mod trails;
-mod upgrade;
 mod verifying;
 mod view;
 pub mod wire;

@@ -2,8 +2,6 @@
 //! what receives it but for the first bytes of a frame, which have been read before its length is known. Nor is a large
 //! set by the node that answers a client with it.
 
-#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
-
 use bytes::Bytes;
 use crdt::causal::Dot;
 use crdt::store::{Budget, Cut, Interval, IntervalListing, Listing, MapReplica};
@@ -14,8 +12,8 @@ use replica::protocol::{
     SyncAnswer,
 };
 use replica::{Command, Config, Level, Lww, MultiValue, NodeId, Outcome, Request};
-use replicad::node::wire::{SpaceMessage, WireMessage};
-use replicad::policies::{StorePolicy as _, StringPolicy, Types};
+use replicad::node::wire::{KeyspaceMessage, PeerMessage};
+use replicad::policies::{Records, StorePolicy as _, StringPolicy};
 use replicad::store::{Operation, StoreAnswer, StoreRequest};
 use replicad::transport::{Frame, Handler, OWN_BUFFER_BYTES, Transport, TransportOptions};
 use std::collections::BTreeMap;
@@ -39,8 +37,8 @@ fn key() -> Bytes {
     Bytes::from_static(b"key")
 }
 
-fn wire<S: StringPolicy>(message: MessageOf<S>) -> WireMessage<S> {
-    WireMessage::Space(SpaceMessage::Strings(message))
+fn wire<S: StringPolicy>(message: MessageOf<S>) -> PeerMessage<S> {
+    PeerMessage::Space(KeyspaceMessage::Strings(message))
 }
 
 /// What `of` returns, and the bytes that were allocated meanwhile.
@@ -64,11 +62,11 @@ fn is_piece(value: &Bytes, frame: &Frame) -> bool {
 }
 
 /// The values in a message.
-fn values<S: StringPolicy>(message: &WireMessage<S>) -> Vec<Bytes> {
+fn values<S: StringPolicy>(message: &PeerMessage<S>) -> Vec<Bytes> {
     let mut values = Vec::new();
     let mut note = |value: &Bytes| values.push(value.clone());
     match message {
-        WireMessage::Space(SpaceMessage::Strings(message)) => {
+        PeerMessage::Space(KeyspaceMessage::Strings(message)) => {
             replica::protocol::visit_values::<S>(message, 0, &mut note);
         }
         _ => panic!("of another space"),
@@ -200,7 +198,7 @@ fn no_message_copies_a_large_value_at_either_end() {
             assert!(heap < LITTLE, "{heap} bytes to write a message");
             assert!(is_piece(&value, &frame));
             let received = frame.into_bytes();
-            let (read, heap) = allocated(|| WireMessage::decode_frame(&received));
+            let (read, heap) = allocated(|| PeerMessage::decode_frame(&received));
             assert!(heap < LITTLE, "{heap} bytes to read a message");
             let read = read.expect("a message");
             assert_eq!(read, message);
@@ -224,7 +222,7 @@ fn read_of(lengths: &[usize]) -> (Vec<Bytes>, Bytes) {
         assert_eq!(is_piece(value, &frame), is_long, "{} bytes", value.len());
     }
     let received = frame.into_bytes();
-    let read = WireMessage::decode_frame(&received).expect("a message");
+    let read = PeerMessage::decode_frame(&received).expect("a message");
     assert_eq!(read, message);
     (values(&read), received)
 }
@@ -346,8 +344,8 @@ fn a_write_to_two_peers_takes_a_receive_buffer_at_each_and_no_copy() {
                 .expect("unpoisoned")
                 .pop()
                 .expect("it has come");
-            let read = WireMessage::<Lww>::decode_frame(&frame).expect("a message");
-            let WireMessage::Space(SpaceMessage::Strings(message)) = read else {
+            let read = PeerMessage::<Lww>::decode_frame(&frame).expect("a message");
+            let PeerMessage::Space(KeyspaceMessage::Strings(message)) = read else {
                 panic!("another kind");
             };
             receiver.handle_message(NodeId(1), message, now());
@@ -373,17 +371,17 @@ fn a_write_to_two_peers_takes_a_receive_buffer_at_each_and_no_copy() {
 #[test]
 fn a_node_answers_with_a_large_set_without_copying_it() {
     let config = Config::new(NodeId(1), 3);
-    let partition = Partition::<Types>::bootstrap(config, 1, Now::default());
+    let partition = Partition::<Records>::bootstrap(config, 1, Now::default());
     let mut partition = partition.expect("a configuration");
     let mut ask = |operation| {
         let request = StoreRequest::new(key(), operation).at(Level::One);
-        partition.handle_request(RequestId(1), Types::request(request), Now::default());
+        partition.handle_request(RequestId(1), Records::request(request), Now::default());
         let mut outputs = partition.take_ready().outputs.into_iter();
         let answer = outputs.find_map(|output| match output {
             Output::Reply { result, .. } => result.ok(),
             _ => None,
         });
-        Types::answer(answer.expect("it takes nobody else"))
+        Records::answer(answer.expect("it takes nobody else"))
     };
     let members: Vec<Bytes> = (0..10_000).map(|n: u32| n.to_string().into()).collect();
     let _added = ask(Operation::Add { members });

@@ -6,7 +6,7 @@ mod steps;
 use bytes::Bytes;
 use replica::api::{Floor, Placement};
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan, Stage};
-use replica::{Config, NodeId, RequestError};
+use replica::{Config, Level, NodeId, RequestError};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -24,8 +24,8 @@ use crate::backpressure::share::{Allowance, Share};
 use crate::limits::Limits;
 use crate::model::policies::{RecordCell, Records, StorePolicy as _};
 use crate::model::store::{
-    ConflictPolicy, Contents, Executed, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
-    RecordProbe, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, Executed, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe,
+    ScanError, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
 };
 use replica_runtime::disk::SnapshotReport;
 pub(crate) use state::{State, Typed};
@@ -55,16 +55,6 @@ fn send((to, answer, _share, allowance): Held) -> bool {
             to.send(executed.map(|it| it.within(&allowance))).is_ok()
         }
     }
-}
-
-/// The mode of the fake node's cluster.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum ClusterMode {
-    /// The mode of every new cluster: the node executes steps and reports to probes.
-    #[default]
-    Upgraded,
-    /// Node 3 runs an old version, so counters and sets use plain requests.
-    Legacy,
 }
 
 /// The node. It is one of three; the other two hold nothing.
@@ -140,6 +130,7 @@ impl Backend for Fake {
         let allowance = std::mem::take(&mut request.allowance);
         let failure = state.next_failure();
         state.submitted.push(request.clone());
+        state.are_writes.push(request.operation.is_write());
         if request.operation.is_write() {
             state.written_keys.push(request.key.clone());
         }
@@ -161,6 +152,7 @@ impl Backend for Fake {
         let failure = state.next_failure();
         let shape = request.steps.shape();
         state.submitted_steps.push(request.clone());
+        state.are_writes.push(request.steps.is_write());
         if request.steps.is_write() {
             state.written_keys.push(request.key.clone());
         }
@@ -178,10 +170,6 @@ impl Backend for Fake {
         ));
         let stopped = StepError::from(RequestError::NodeFailedUnderWrite(NodeId(1)));
         Box::pin(async move { receiver.await.unwrap_or(Err(stopped))?.decode(shape) })
-    }
-
-    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        self.state().check_upgraded()
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
@@ -281,6 +269,16 @@ impl Backend for Fake {
         Box::pin(std::future::ready(Ok(KeyPage { keys, next })))
     }
 
+    fn scan_cluster(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+        _: Level,
+    ) -> BoxFuture<Result<KeyPage, ScanError>> {
+        let page = self.scan_kinds(after, limit);
+        Box::pin(async { Ok(page.await?) })
+    }
+
     fn key_count(&self) -> Result<usize, RequestError> {
         let state = self.state();
         Ok(state.values.len() + state.records.len() + state.hashes.len())
@@ -310,7 +308,7 @@ impl Backend for Fake {
 
     fn status(&self) -> BoxFuture<Result<ClusterStatus, AdminError>> {
         let status = ClusterStatus {
-            version: "0.1.0".into(),
+            version: env!("CARGO_PKG_VERSION").into(),
             data_dir: "./data".into(),
             write_quorum: 2,
             read_quorum: 2,

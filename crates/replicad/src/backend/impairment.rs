@@ -8,9 +8,6 @@ use super::NodeStatus;
 /// between nodes, so it cannot gain a field.
 const MARKER: &str = "; rejects writes: ";
 
-/// Follows the causal context in [`NodeStatus::context`] until the upgrade is complete.
-const UPGRADE_PENDING: &str = "; upgrade pending";
-
 /// A condition under which a running node rejects writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -60,21 +57,7 @@ impl NodeStatus {
         Impairment::ALL.into_iter().filter(is_named).collect()
     }
 
-    /// Returns whether the node runs a version newer than 0.1.0 but does not yet know that all
-    /// other nodes do. Until it knows, it does not offer the features that version 0.1.0 lacks.
-    pub fn is_upgrade_pending(&self) -> bool {
-        self.causal_context().ends_with(UPGRADE_PENDING)
-    }
-
-    /// Notes a pending upgrade. Call this before [`with_impairments`](Self::with_impairments).
-    pub(crate) fn with_upgrade(mut self, is_complete: bool) -> Self {
-        if !is_complete {
-            self.context += UPGRADE_PENDING;
-        }
-        self
-    }
-
-    /// Returns the causal context and the note of a pending upgrade, without the impairments.
+    /// Returns the causal context, without the impairments.
     pub(crate) fn causal_context(&self) -> &str {
         self.context.split(MARKER).next().unwrap_or_default()
     }

@@ -82,7 +82,7 @@ impl NodeStatus {
         notes.find(|note| self.context.split("; ").any(|part| part == *note))
     }
 
-    /// Notes the node's membership. Call this before [`with_upgrade`](Self::with_upgrade).
+    /// Notes the node's membership. Call this before [`with_impairments`](Self::with_impairments).
     pub(crate) fn with_membership(mut self, membership: Membership) -> Self {
         if let Some(note) = membership.note() {
             self.context += "; ";

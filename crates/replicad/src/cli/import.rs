@@ -16,7 +16,7 @@ use std::time::Instant;
 
 use super::patience::{Patience, STALL_SECONDS};
 use super::table::escaped;
-use super::{CliError, Target, info, limit, optional_info, say, styled};
+use super::{CliError, Target, info, limit, say, styled};
 use entry::{Found, Limits, Reader};
 use server::{Server, ServerError};
 use source::SourceOptions;
@@ -95,16 +95,12 @@ async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
     let mut client = (target.connect().await).map_err(|error| refused(error.to_string()))?;
     let state = info(&mut client, "state").await?;
     let conflict = info(&mut client, "conflict").await?;
-    let upgraded = optional_info(&mut client, "cluster_upgraded").await?;
-    let problem = match (&*state, &*conflict, upgraded.as_deref()) {
-        ("up", "hybrid" | "lamport", Some("1")) => None,
-        ("up", "hybrid" | "lamport", _) => {
-            Some("upgrade all nodes from version 0.1.0 first".into())
-        }
-        ("up", ..) => Some(format!(
+    let problem = match (&*state, &*conflict) {
+        ("up", "hybrid" | "lamport") => None,
+        ("up", _) => Some(format!(
             "store.conflict is {conflict}, and must be hybrid or lamport"
         )),
-        ("waiting", ..) => {
+        ("waiting", _) => {
             Some("the node is loading its store, or waits for `replicad bootstrap`".into())
         }
         _ => Some(format!("the node's state is {state}")),

@@ -2,15 +2,13 @@
 
 use bytes::Bytes;
 use replica::NodeId;
-use replica::api::Placement;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time;
 
 use super::status::{client_address, cluster_status};
-use super::{CliError, Target, info, layout, optional_info};
-use crate::backend::ClusterStatus;
-use crate::client::{Client, Value};
+use super::{CliError, Target, info, layout};
+use crate::client::Client;
 
 /// Keys asked for at a time.
 const PAGE_KEYS: &[u8] = b"256";
@@ -29,8 +27,6 @@ struct Scan {
     /// Where the next page begins; `None` behind the last.
     cursor: Option<Bytes>,
     page: VecDeque<Bytes>,
-    /// Whether `SCAN` has the option `LOCAL`. Up to version 0.1.1, it is local without the option.
-    has_local_option: bool,
 }
 
 /// The keys of several nodes.
@@ -39,10 +35,7 @@ pub(super) struct Keys(Vec<Scan>);
 impl Scan {
     /// Begins to list the keys of a node.
     async fn begin(mut client: Client) -> Result<Self, CliError> {
-        client.queue(&[b"SCAN", b"0", b"COUNT", b"1", b"LOCAL"]);
-        let reply = client.receive().await?;
         let mut scan = Self {
-            has_local_option: !matches!(reply, Value::Error(it) if it == "syntax error"),
             version: layout_version(&mut client).await?,
             client,
             cursor: Some(Bytes::from_static(b"0")),
@@ -57,10 +50,7 @@ impl Scan {
         while self.page.is_empty()
             && let Some(cursor) = &self.cursor
         {
-            let mut words: Vec<&[u8]> = vec![b"SCAN", cursor, b"COUNT", PAGE_KEYS];
-            if self.has_local_option {
-                words.push(b"LOCAL");
-            }
+            let words: [&[u8]; 5] = [b"SCAN", cursor, b"COUNT", PAGE_KEYS, b"LOCAL"];
             let reply = self.client.call(&words).await?;
             let (next, keys) = reply.page().ok_or_else(|| reply.unexpected("SCAN"))?;
             self.cursor = (next != "0").then_some(next);
@@ -93,7 +83,7 @@ impl Keys {
         let mut client = target.connect().await?;
         let asked = info(&mut client, "node").await?;
         let status = cluster_status(&mut client).await?;
-        let (version, partitions) = read_quorums(&mut client, &status).await?;
+        let (version, partitions) = read_quorums(&mut client).await?;
         let mut scans = Vec::new();
         let mut scanned = BTreeSet::new();
         let mut silent = Vec::new();
@@ -169,17 +159,7 @@ impl Keys {
 type ReadQuorum = (Vec<NodeId>, usize);
 
 /// Returns the version of the node's layout, and the read quorum of each partition in it.
-async fn read_quorums(
-    client: &mut Client,
-    status: &ClusterStatus,
-) -> Result<(u32, Vec<ReadQuorum>), CliError> {
-    if optional_info(client, "layout_version").await?.is_none() {
-        // Version 0.1.0 has only layout 0.
-        let nodes = u32::try_from(status.nodes.len()).unwrap_or(u32::MAX);
-        let placement = Placement::new(nodes, status.replication_factor, status.partitions.max(1));
-        let quorum = |partition| (placement.owners(partition), status.read_quorum);
-        return Ok((0, placement.partitions().map(quorum).collect()));
-    }
+async fn read_quorums(client: &mut Client) -> Result<(u32, Vec<ReadQuorum>), CliError> {
     let layout = layout::current(client).await?;
     let quorum = |partition| {
         let quorums = layout.quorums_of(partition).unwrap_or(layout.quorums());
@@ -189,6 +169,5 @@ async fn read_quorums(
 }
 
 async fn layout_version(client: &mut Client) -> Result<u32, CliError> {
-    let version = optional_info(client, "layout_version").await?;
-    Ok(version.map_or(Ok(0), |version| version.parse())?)
+    Ok(info(client, "layout_version").await?.parse()?)
 }

@@ -210,7 +210,7 @@ async fn send(client: &mut Client, plan: &Plan) -> Result<u32, CliError> {
             "{error}; the plan may still take effect, so check `replicad layout status`"
         )
         .into()),
-        Err(error) => Err(explained(error.into())),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -281,16 +281,5 @@ async fn ask<T: serde::de::DeserializeOwned>(
     client: &mut Client,
     arguments: &[&[u8]],
 ) -> Result<T, CliError> {
-    let reply = ask_json(client, "REPLICAD LAYOUT", arguments).await;
-    reply.map_err(explained)
-}
-
-/// Explains the refusal of a node that does not know the command.
-fn explained(error: CliError) -> CliError {
-    match error.downcast_ref::<ClientError>() {
-        Some(ClientError::Refused(why)) if why.contains("subcommand 'LAYOUT'") => {
-            "the node runs a version without layouts; upgrade all nodes first".into()
-        }
-        _ => error,
-    }
+    ask_json(client, "REPLICAD LAYOUT", arguments).await
 }

@@ -22,7 +22,7 @@ use tokio::time;
 
 use super::patience::{Failure, Patience, STALL_SECONDS};
 use super::rows::{Content, Decoded, ReadOptions, Row, Rows, memory_of};
-use super::{CliError, Target, cannot, info, limit, optional_info, say, styled};
+use super::{CliError, Target, cannot, info, limit, say, styled};
 use crate::backpressure::share::{Bound, Share};
 use crate::client::{Client, Value};
 use crate::model::store::ConflictPolicy;
@@ -154,11 +154,8 @@ async fn load_rows(
     let mut client = options.target.connect().await?;
     let conflict = info(&mut client, "conflict").await?;
     let max_value_bytes = limit(&mut client, "max_value_bytes").await?;
-    let route = match optional_info(&mut client, "stores_all_keys")
-        .await?
-        .as_deref()
-    {
-        Some("1") => Route::Direct,
+    let route = match &*info(&mut client, "stores_all_keys").await? {
+        "1" => Route::Direct,
         _ if conflict == ConflictPolicy::Siblings.as_str() => Route::ForwardedToSiblings,
         _ => Route::Forwarded,
     };

@@ -211,19 +211,13 @@ fn print_json(answer: &impl serde::Serialize) -> Result<(), CliError> {
     say(serde_json::to_string_pretty(answer)?)
 }
 
-/// Returns a field of the section `Node` of INFO.
-async fn info(client: &mut Client, name: &str) -> Result<String, CliError> {
-    let field = optional_info(client, name).await?;
-    field.ok_or_else(|| format!("the node's reply to INFO has no field {name}").into())
-}
-
 /// Returns a size limit from the section `Node` of INFO.
 async fn limit(client: &mut Client, name: &str) -> Result<usize, CliError> {
     Ok(info(client, name).await?.parse()?)
 }
 
-/// Returns a field of the section `Node` of INFO, or `None` if the node's version lacks the field.
-async fn optional_info(client: &mut Client, name: &str) -> Result<Option<String>, CliError> {
+/// Returns a field of the section `Node` of INFO.
+async fn info(client: &mut Client, name: &str) -> Result<String, CliError> {
     let reply = client.call(&[b"INFO", b"node"]).await?;
     let text = match &reply {
         Value::Bytes(text) => String::from_utf8_lossy(text),
@@ -231,7 +225,8 @@ async fn optional_info(client: &mut Client, name: &str) -> Result<Option<String>
     };
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));
     let field = fields.find(|(field, _)| *field == name);
-    Ok(field.map(|(_, value)| value.to_owned()))
+    let missing = || format!("the node's reply to INFO has no field {name}");
+    Ok(field.ok_or_else(missing)?.1.to_owned())
 }
 
 /// Sends a command and parses its reply as JSON.

@@ -265,16 +265,6 @@ async fn uncertain_write_is_not_repeated_if_that_could_change_the_result() {
     }
 }
 
-/// Version 0.1.0 has no code `UNCERTAIN`.
-#[tokio::test]
-async fn increment_is_not_repeated_if_the_first_release_says_that_it_may_take_effect() {
-    let fate = at_first(Fate::Refused(
-        "DEADLINE too late; the write may still take effect;",
-    ));
-    let ((summary, _), found) = load_into(REPLICA, script(&["INCRBY k 2"]), &[], fate).await;
-    assert_eq!((summary.refused, found), (1, Model::default()));
-}
-
 #[tokio::test]
 async fn row_is_reported_if_an_uncertain_forwarded_write_could_still_override_it() {
     for (lines, in_doubt) in [

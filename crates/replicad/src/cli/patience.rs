@@ -23,12 +23,6 @@ pub(super) enum Failure {
 impl Failure {
     pub(super) fn of(message: &str) -> Self {
         match message.split(' ').next() {
-            // Version 0.1.0 has no code `UNCERTAIN`.
-            Some("DEADLINE" | "NOREPLICAS" | "TRYAGAIN")
-                if message.contains("may still take effect") =>
-            {
-                Self::Uncertain
-            }
             Some("DEADLINE" | "LOADING" | "NOREPLICAS" | "TRYAGAIN") => Self::Transient,
             Some("UNCERTAIN") => Self::Uncertain,
             _ => Self::Permanent,

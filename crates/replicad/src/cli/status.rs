@@ -22,7 +22,7 @@ struct Report {
 pub(super) async fn status(options: &Query) -> Result<(), CliError> {
     let mut client = options.target.connect().await?;
     let status = cluster_status(&mut client).await?;
-    // A node of version 0.1.0, or one without a cluster, has no layout to report.
+    // A node without a cluster has no layout to report.
     let layout = layout::current(&mut client).await.ok();
     let up = status.nodes.iter().filter(|it| it.state == NodeState::Up);
     let up: Vec<NodeId> = up.map(|it| it.node).collect();

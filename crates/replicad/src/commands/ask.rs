@@ -17,8 +17,7 @@ use super::{Shared, errors};
 use crate::backpressure::share::{Allowance, WeakShare};
 use crate::model::lock;
 use crate::model::store::{
-    Effect, Operation, PendingAnswer, Record, RecordProbe, Space, StoreAnswer, StoreRequest,
-    StoreSession,
+    Operation, PendingAnswer, RecordProbe, Space, StoreAnswer, StoreRequest, StoreSession,
 };
 use crate::resp::reply::Reply;
 use crate::telemetry::logs::shown;
@@ -47,8 +46,6 @@ impl Seen {
 pub(super) struct Asker {
     pub(super) shared: Arc<Shared>,
     pub(super) level: Level,
-    /// Whether the cluster executes steps.
-    pub(super) is_upgraded: bool,
     pub(super) guarantees: Option<Guarantees>,
     /// The command's memory permit. Requests hold it until they complete, but replies do not.
     pub(super) share: WeakShare,
@@ -255,7 +252,6 @@ struct Submitted {
 pub(super) struct Written {
     pub(super) took_effect: bool,
     pub(super) seen: Floor,
-    pub(super) effect: Option<Effect>,
 }
 
 impl Asked {
@@ -308,27 +304,12 @@ impl Asked {
         }
     }
 
-    /// Awaits a counter and a set.
-    pub(super) async fn record(self) -> Result<Record, Reply> {
-        match self.answer().await? {
-            StoreAnswer::Record { record, .. } => Ok(record),
-            other => Err(unexpected(&other)),
-        }
-    }
-
     /// Awaits a write.
     pub(super) async fn written(self) -> Result<Written, Reply> {
         match self.answer().await? {
             StoreAnswer::Written {
-                took_effect,
-                seen,
-                effect,
-                ..
-            } => Ok(Written {
-                took_effect,
-                seen,
-                effect,
-            }),
+                took_effect, seen, ..
+            } => Ok(Written { took_effect, seen }),
             other => Err(unexpected(&other)),
         }
     }

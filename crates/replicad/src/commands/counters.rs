@@ -10,13 +10,11 @@ use super::plan::{Op, Plan};
 use super::table::{Spec, WRITE, planned};
 use super::types::DataType;
 use super::{errors, integer};
-use crate::model::store::Space;
 use crate::resp::reply::Reply;
 
 pub(super) static TYPE: DataType = DataType {
     name: "string",
     noun: "a counter",
-    space: Space::Types,
     is_in: |kinds| kinds.counter,
     commands: COMMANDS,
 };
@@ -29,8 +27,7 @@ static COMMANDS: &[Spec] = &[
         "string",
         "Increments a counter or an integer string by one and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], 1)),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
     planned(
         "DECR key",
         2,
@@ -38,8 +35,7 @@ static COMMANDS: &[Spec] = &[
         "string",
         "Decrements a counter or an integer string by one and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], -1)),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
     planned(
         "INCRBY key increment",
         3,
@@ -47,8 +43,7 @@ static COMMANDS: &[Spec] = &[
         "string",
         "Increments a counter or an integer string by an integer and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], integer(&arguments[1])?)),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
     planned(
         "DECRBY key decrement",
         3,
@@ -56,8 +51,7 @@ static COMMANDS: &[Spec] = &[
         "string",
         "Decrements a counter or an integer string by an integer and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], negated(&arguments[1])?)),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
 ];
 
 fn negated(word: &[u8]) -> Result<i64, Reply> {

@@ -106,12 +106,6 @@ pub(super) fn step_error(error: &StepError, may_write: bool) -> Reply {
     }
 }
 
-/// Checks that every node supports `command`.
-pub(super) fn check_upgraded(backend: &dyn Backend, command: &str) -> Result<(), Reply> {
-    let refusal = |reason| Reply::error(format!("{command} is not supported yet: {reason}"));
-    backend.check_upgraded().map_err(refusal)
-}
-
 /// Checks that the store accepts a string without a timestamp.
 pub(super) fn check_put(conflict: ConflictPolicy) -> Result<(), Reply> {
     check_timestamp(conflict, "R.PUT key value")

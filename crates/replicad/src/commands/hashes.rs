@@ -8,13 +8,11 @@ use super::table::{READ, READ_MUCH, Removal, Spec, Values, WRITE, planned};
 use super::types::DataType;
 use super::{integer, scans, wrong_arity};
 use crate::model::policies::RecordStep;
-use crate::model::store::Space;
 use crate::resp::reply::Reply;
 
 pub(super) static TYPE: DataType = DataType {
     name: "hash",
     noun: "a hash",
-    space: Space::Types,
     is_in: |kinds| kinds.hash,
     commands: COMMANDS,
 };

@@ -102,7 +102,6 @@ impl KeyRead {
     fn for_deletion(mut self, asker: &Asker) -> Self {
         if asker.shared.backend.owns(&self.key) {
             self.strings = self.strings.without_repeat();
-            self.record = self.record.without_repeat();
         }
         self
     }

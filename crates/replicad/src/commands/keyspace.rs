@@ -1,15 +1,14 @@
 //! The commands for all keys: SCAN, DBSIZE, KEYS, FLUSHDB and FLUSHALL.
 //!
 //! DBSIZE, and SCAN with `LOCAL`, cover the connected node's replica. The others cover every
-//! partition of the cluster, or fail. Only where the node cannot list the keys of its peers, as
-//! early in a rolling upgrade, is every SCAN local.
+//! partition of the cluster, or fail.
 
 use bytes::Bytes;
 use std::sync::Arc;
 
 use super::ask::Asker;
 use super::ask::notice::is_notice;
-use super::errors::{self, although, request_error};
+use super::errors::{although, request_error};
 use super::scans::{MAX_COUNT, Page, Scan};
 use super::table::{Keys, READ, READ_MUCH, Removal, Spec, WRITE, command};
 use super::types::DataType;
@@ -74,7 +73,6 @@ fn scan_error(error: ScanError) -> Reply {
     match error {
         ScanError::Request(error) => request_error(&error),
         ScanError::TooFewReplicas { .. } => Reply::Error(format!("NOREPLICAS {error}")),
-        ScanError::LocalOnly => Reply::error(error),
     }
 }
 
@@ -100,17 +98,15 @@ async fn resolve(asker: &Asker, page: KeyPage) -> Result<Page<Kinds>, Reply> {
     })
 }
 
-/// Returns the next page of a scan, from the cluster or else from the local replica.
+/// Returns the next page of a scan, from the cluster or from the local replica.
 async fn scan_page(asker: &Asker, scan: &Scan) -> Result<KeyPage, ScanError> {
     let backend = &asker.shared.backend;
-    let after = || scan.after.clone();
-    if !scan.is_local {
-        match backend.scan_cluster(after(), scan.count, asker.level).await {
-            Err(ScanError::LocalOnly) => {}
-            page => return page,
-        }
+    let after = scan.after.clone();
+    if scan.is_local {
+        Ok(backend.scan_kinds(after, scan.count).await?)
+    } else {
+        backend.scan_cluster(after, scan.count, asker.level).await
     }
-    Ok(backend.scan_kinds(after(), scan.count).await?)
 }
 
 fn scan(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
@@ -149,7 +145,6 @@ fn alone(
 }
 
 fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
-    errors::check_upgraded(session.backend(), "KEYS")?;
     glob::check_length(std::slice::from_ref(pattern)).map_err(Reply::error)?;
     let asker = session.asker();
     let pattern = pattern.clone();
@@ -190,7 +185,6 @@ fn flush(session: &Session, command: &'static str, arguments: &[Bytes]) -> Resul
             "{command} is not allowed, because limits.allow_flush is false"
         )));
     }
-    errors::check_upgraded(session.backend(), command)?;
     if session.backend().conflict() == ConflictPolicy::Caller {
         return Err(Reply::error(format!(
             "{command} cannot delete strings in a store that requires client-supplied timestamps; \

@@ -47,7 +47,6 @@ use table::{Removal, Spec};
 
 /// Starts a command: its name and arguments.
 pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {
-    session.note_upgrade();
     match check(session, words) {
         Ok(spec) => match transactions::queue(session, spec, words) {
             Some(reply) => reply.into(),
@@ -107,14 +106,6 @@ fn run(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
 
 fn run_plan(session: &mut Session, spec: &Spec, arguments: &[Bytes]) -> Result<Started, Reply> {
     let plan = spec.parse(session, arguments)?;
-    if !session.is_upgraded {
-        let name = match (spec.start, arguments.get(2)) {
-            (Some(_), Some(option)) => format!("{} {}", spec.name, quoted(option).to_uppercase()),
-            _ => spec.name.to_owned(),
-        };
-        errors::check_upgraded(session.backend(), &name)?;
-        session.note_upgrade();
-    }
     let only = |mut replies: Vec<Reply>| replies.pop().unwrap_or_else(errors::mismatch);
     let budget = plan::Budget::of(session.backend().limits().max_reply_bytes);
     Ok(plan::start(session, vec![plan], budget, only))

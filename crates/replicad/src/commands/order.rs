@@ -141,8 +141,7 @@ impl Kind {
             Sort::Steps(None) => 0,
             Sort::Steps(space) => touched.steps[lane(space)],
         };
-        // DEL reads its keys as soon as it starts. So does SREM, but a replica computes its reply
-        // when it applies the removal.
+        // DEL reads its keys as soon as it starts.
         let reads_now = !self.is_write || self.sort == Sort::Plain(None);
         self.is_write && touched.reads > 0
             || reads_now && touched.queued > 0

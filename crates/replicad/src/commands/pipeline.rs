@@ -37,12 +37,11 @@ pub(crate) fn start_together(session: &mut Session, commands: &[Vec<Bytes>]) -> 
 }
 
 /// Returns the plans of the leading commands that gain from running together: none, or several.
-fn plans(session: &mut Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
-    session.note_upgrade();
+fn plans(session: &Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
     let mut plans = Vec::new();
     let is_write = |words: &&Vec<Bytes>| table::find(&words[0]).is_some_and(Spec::is_write);
     let writes = &commands[..commands.iter().take_while(is_write).count()];
-    if !session.is_upgraded || session.transaction.is_some() || writes.len() < 2 {
+    if session.transaction.is_some() || writes.len() < 2 {
         return plans;
     }
     // The commands fail together, so they stay apart if a refusal can be foreseen.

@@ -7,12 +7,12 @@
 //! 2. [`run`] finds out what a key holds, and submits its steps.
 //! 3. [`route`] decides which of the two keyspaces executes each operation.
 //!
-//! Without steps, [`plain`] runs the plan instead.
+//! Outside a transaction, STRLEN and TYPE run as [`stepless`] reads instead.
 
 mod batch;
-pub(super) mod plain;
 mod route;
 mod run;
+pub(super) mod stepless;
 
 use bytes::Bytes;
 use replica::policies::register::{Expiry, Step};

@@ -133,7 +133,6 @@ fn sections(session: &Session, mut section: impl FnMut(&str, &[(&str, &dyn Displ
         ("node", &info.node.0),
         ("state", &info.state.as_str()),
         ("rejects_writes", &Impairment::list(&impairments)),
-        ("cluster_upgraded", &u8::from(backend.is_upgraded())),
         ("cluster_id", &cluster.unwrap_or_default()),
         ("layout_version", &layout_version),
         ("nodes", &info.nodes),

@@ -96,8 +96,6 @@ pub(crate) struct Session {
     pub(super) is_stranger: bool,
     /// The transaction that the client has started with MULTI and has not ended.
     pub(super) transaction: Option<Transaction>,
-    /// Whether the cluster was upgraded when the latest command started.
-    pub(super) is_upgraded: bool,
     /// Whether the latest SELECT failed. The client may believe that it uses another database.
     pub(super) has_failed_select: bool,
     /// Whether WATCH was refused. The client may believe that its next transaction is guarded.
@@ -135,7 +133,6 @@ impl Session {
             name: Bytes::new(),
             protocol: Protocol::default(),
             transaction: None,
-            is_upgraded: false,
             has_failed_select: false,
             has_failed_watch: false,
             auth_queue,
@@ -160,7 +157,6 @@ impl Session {
     /// Copies the state with which a write starts later. The connection may change meanwhile.
     pub(super) fn for_later_write(&self) -> Self {
         Self {
-            is_upgraded: self.is_upgraded,
             level: self.level,
             guarantees: self.guarantees.clone(),
             share: self.share.clone(),
@@ -189,10 +185,6 @@ impl Session {
         }
     }
 
-    pub(super) fn note_upgrade(&mut self) {
-        self.is_upgraded = self.is_upgraded || self.backend().is_upgraded();
-    }
-
     pub(super) fn backend(&self) -> &dyn Backend {
         &*self.shared.backend
     }
@@ -202,7 +194,6 @@ impl Session {
         Asker {
             shared: Arc::clone(&self.shared),
             level: self.level,
-            is_upgraded: self.is_upgraded,
             guarantees: self.guarantees.clone(),
             share: self.share.weak(),
             has_read: false,

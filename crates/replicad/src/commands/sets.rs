@@ -8,13 +8,11 @@ use super::strings::all_stored;
 use super::table::{READ, READ_MUCH, Removal, Spec, Values, WRITE, planned};
 use super::types::DataType;
 use crate::model::policies::RecordStep;
-use crate::model::store::Space;
 use crate::resp::reply::Reply;
 
 pub(super) static TYPE: DataType = DataType {
     name: "set",
     noun: "a set",
-    space: Space::Types,
     is_in: |kinds| kinds.set,
     commands: COMMANDS,
 };
@@ -28,7 +26,6 @@ static COMMANDS: &[Spec] = &[
         "Adds members to a set and returns how many were new.",
         |_, arguments| Ok(with_members(arguments, RecordStep::SetAdd)),
     )
-    .plain_until_upgraded(&TYPE)
     .with_values(Values::Rest),
     planned(
         "SREM key member [member ...]",
@@ -38,9 +35,8 @@ static COMMANDS: &[Spec] = &[
         "Removes members from a set and returns how many were present.",
         |_, arguments| Ok(with_members(arguments, RecordStep::SetRemove)),
     )
-    .plain_until_upgraded(&TYPE)
     .with_values(Values::Rest)
-    .removes(Removal::AfterRead),
+    .removes(Removal::Steps),
     planned(
         "SMEMBERS key",
         2,
@@ -48,8 +44,7 @@ static COMMANDS: &[Spec] = &[
         "set",
         "Returns the members of a set, sorted bytewise.",
         |_, arguments| Ok(members(&arguments[0])),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
     planned(
         "SISMEMBER key member",
         3,
@@ -57,8 +52,7 @@ static COMMANDS: &[Spec] = &[
         "set",
         "Returns 1 if the member is in the set, otherwise 0.",
         |_, arguments| Ok(contains(arguments)),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
     planned(
         "SMISMEMBER key member [member ...]",
         -3,
@@ -66,8 +60,7 @@ static COMMANDS: &[Spec] = &[
         "set",
         "Returns 1 or 0 for each given member, depending on whether it is in the set.",
         |_, arguments| Ok(with_members(arguments, RecordStep::SetContains)),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
     planned(
         "SCARD key",
         2,
@@ -75,8 +68,7 @@ static COMMANDS: &[Spec] = &[
         "set",
         "Returns the number of members in a set.",
         |_, arguments| Ok(Plan::collection(&arguments[0], RecordStep::SetLen)),
-    )
-    .plain_until_upgraded(&TYPE),
+    ),
     planned(
         "SSCAN key cursor [MATCH pattern] [COUNT n]",
         -3,

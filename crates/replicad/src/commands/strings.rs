@@ -22,7 +22,6 @@ use crate::resp::reply::Reply;
 pub(super) static TYPE: DataType = DataType {
     name: "string",
     noun: "a string",
-    space: Space::Strings,
     is_in: |kinds| kinds.string,
     commands: COMMANDS,
 };
@@ -200,7 +199,7 @@ fn look(session: &Session, key: &Bytes) -> Option<Text> {
     match asker.look(key, Operation::Look)? {
         StoreAnswer::Record { record, .. } => {
             // A `Record` does not show a hash.
-            let hash = session.is_upgraded && session.backend().kinds(key).hash;
+            let hash = session.backend().kinds(key).hash;
             let kinds = Kinds {
                 hash,
                 ..record.contents().into()
@@ -351,7 +350,7 @@ impl Put {
             return Self { asked, replaced };
         }
         let replaced = if backend.peek(Space::Types, &key) {
-            let read = RecordRead::start(&asker.of_one_replica(), &key).without_repeat();
+            let read = RecordRead::start(&asker.of_one_replica(), &key);
             Some(replaced(key, read, Age::Older))
         } else {
             None

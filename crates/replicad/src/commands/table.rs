@@ -5,7 +5,7 @@ use replica::Level;
 use smallvec::SmallVec;
 use std::sync::{Arc, LazyLock};
 
-use super::plan::{Plan, plain};
+use super::plan::{Plan, stepless};
 use super::types::{DataType, TYPES};
 use super::{
     Session, Shared, Started, admin, auth, conditional, connection, errors, expiry, extensions,
@@ -92,7 +92,6 @@ enum Planning {
     InTransaction,
     /// It has more than the minimum number of arguments.
     WithOptions,
-    OnceUpgraded,
     /// Also at level `Linearizable`, where the command must read and write in one step.
     IfLinearizable,
 }
@@ -142,8 +141,7 @@ pub(super) const fn command(
     }
 }
 
-/// Declares a command on one key that has only a plan. By default it runs as steps, and therefore
-/// needs an upgraded cluster.
+/// Declares a command on one key that has only a plan. By default it runs as steps.
 pub(super) const fn planned(
     syntax: &'static str,
     arity: i64,
@@ -199,13 +197,7 @@ impl Spec {
         self.with_plan(Planning::WithOptions, plan)
     }
 
-    /// Runs the plan with [`plain`] requests for `data_type` until the cluster is upgraded.
-    pub(super) const fn plain_until_upgraded(mut self, data_type: &'static DataType) -> Self {
-        self.planning = Planning::OnceUpgraded;
-        self.of(data_type)
-    }
-
-    /// Runs the plan with [`plain`] requests, which overlap with a pipelined SET of the key.
+    /// Runs the plan with [`stepless`] requests, which overlap with a pipelined SET of the key.
     pub(super) const fn plain_outside_transactions(mut self) -> Self {
         self.planning = Planning::InTransaction;
         self
@@ -228,8 +220,7 @@ impl Spec {
             Planning::Always => true,
             Planning::InTransaction => false,
             Planning::WithOptions => words as u64 != self.arity.unsigned_abs(),
-            Planning::OnceUpgraded => session.is_upgraded,
-            Planning::IfLinearizable => session.is_upgraded && session.level == Level::Linearizable,
+            Planning::IfLinearizable => session.level == Level::Linearizable,
         }
     }
 
@@ -244,7 +235,7 @@ impl Spec {
             return start(session, arguments);
         }
         let plan = self.parse(session, arguments);
-        let started = plan.and_then(|plan| plain::start(session.asker(), plan));
+        let started = plan.and_then(|plan| stepless::start(session.asker(), plan));
         started.unwrap_or_else(Started::from)
     }
 

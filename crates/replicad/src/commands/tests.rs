@@ -1,4 +1,4 @@
-//! Tests of the commands, in an upgraded cluster unless a test names [`Legacy`].
+//! Tests of the commands.
 //!
 //! A test that needs only replies runs on the real protocol, through [`Real`]. A test that
 //! inspects requests, holds answers back, or injects state or failures runs on [`Fake`].
@@ -19,7 +19,6 @@ mod types;
 
 use super::*;
 use crate::backend::BoxFuture;
-use crate::backend::fake::ClusterMode::{self, Legacy, Upgraded};
 use crate::backend::fake::Fake;
 use crate::backpressure::share::{Allowance, Unread};
 use crate::config::ClientOptions;
@@ -31,7 +30,7 @@ use crdt::causal::Dot;
 use crdt::{ReplicaId, Timestamp};
 use replica::api::{Floor, PartitionId};
 use replica::{Level, NodeId, RequestError};
-use script::{Real, START_MS, real_and_legacy};
+use script::{Real, START_MS, real_and_fake};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -54,12 +53,6 @@ impl Connection {
         let fake = Fake::new(limits);
         fake.state().unix_ms = START_MS;
         Self::to(fake, password, ClientOptions::default())
-    }
-
-    fn in_mode(mode: ClusterMode) -> Self {
-        let connection = Self::new();
-        connection.node.state().mode = mode;
-        connection
     }
 
     fn filled(keys: usize) -> Self {
@@ -136,7 +129,7 @@ fn ready<T>(future: &mut BoxFuture<T>) -> T {
 
 #[test]
 fn values_are_written_read_and_deleted() {
-    for mut c in real_and_legacy() {
+    for mut c in real_and_fake() {
         c.expect("GET a", &Reply::Null);
         c.expect("set a 1", &Reply::OK);
         c.expect("GET a", &Reply::text("1"));
@@ -219,45 +212,37 @@ fn answers_are_asked_for_again_where_all_is_known_that_they_had_seen() {
 
 #[test]
 fn absent_keys_are_deleted_too() {
-    for (mode, operations) in [
-        (Upgraded, vec![Operation::Get, Operation::delete()]),
-        (
-            Legacy,
-            vec![Operation::Get, Operation::Look, Operation::delete()],
-        ),
-    ] {
-        let mut c = Connection::in_mode(mode);
-        c.expect("DEL a", &Reply::Integer(0));
-        let key = Bytes::from("a");
-        let expected = operations
-            .into_iter()
-            .map(|operation| StoreRequest::new(key.clone(), operation));
-        assert_eq!(c.node.state().submitted, expected.collect::<Vec<_>>());
-        assert!(c.node.state().submitted_steps.is_empty());
-    }
+    let operations = [Operation::Get, Operation::delete()];
+    let mut c = Connection::new();
+    c.expect("DEL a", &Reply::Integer(0));
+    let key = Bytes::from("a");
+    let expected = operations
+        .into_iter()
+        .map(|operation| StoreRequest::new(key.clone(), operation));
+    assert_eq!(c.node.state().submitted, expected.collect::<Vec<_>>());
+    assert!(c.node.state().submitted_steps.is_empty());
 }
 
 #[test]
 fn deletions_are_submitted_once_every_read_is_answered() {
-    for (mode, reads) in [(Upgraded, 2), (Legacy, 4)] {
-        let mut c = Connection::in_mode(mode);
-        c.put("a", "1");
-        c.node.state().holding = true;
-        let Started::Waiting(mut reply) = c.start("DEL a b") else {
-            panic!("DEL holds the pipeline")
-        };
-        assert!(poll(&mut reply).is_none());
-        for _ in 1..reads {
-            assert!(c.node.release());
-            assert!(poll(&mut reply).is_none());
-            assert_eq!(c.request_count(), reads);
-        }
+    let reads = 2;
+    let mut c = Connection::new();
+    c.put("a", "1");
+    c.node.state().holding = true;
+    let Started::Waiting(mut reply) = c.start("DEL a b") else {
+        panic!("DEL holds the pipeline")
+    };
+    assert!(poll(&mut reply).is_none());
+    for _ in 1..reads {
         assert!(c.node.release());
         assert!(poll(&mut reply).is_none());
-        assert_eq!(c.request_count(), reads + 2);
-        while c.node.release() {}
-        assert_eq!(ready(&mut reply), Reply::Integer(1));
+        assert_eq!(c.request_count(), reads);
     }
+    assert!(c.node.release());
+    assert!(poll(&mut reply).is_none());
+    assert_eq!(c.request_count(), reads + 2);
+    while c.node.release() {}
+    assert_eq!(ready(&mut reply), Reply::Integer(1));
 }
 
 #[test]
@@ -275,17 +260,11 @@ fn a_failed_read_deletes_nothing() {
 
 #[test]
 fn several_keys_are_submitted_before_the_first_answer() {
-    for (mode, reads) in [(Upgraded, 1), (Legacy, 2)] {
-        for (line, submitted) in [
-            ("MGET a b c", 3 * reads),
-            ("EXISTS a a", 2 * reads),
-            ("MSET a 1 b 2", 2),
-        ] {
-            let mut c = Connection::in_mode(mode);
-            c.node.state().holding = true;
-            assert!(matches!(c.start(line), Started::Waiting(_)));
-            assert_eq!(c.request_count(), submitted, "{line}");
-        }
+    for (line, submitted) in [("MGET a b c", 3), ("EXISTS a a", 2), ("MSET a 1 b 2", 2)] {
+        let mut c = Connection::new();
+        c.node.state().holding = true;
+        assert!(matches!(c.start(line), Started::Waiting(_)));
+        assert_eq!(c.request_count(), submitted, "{line}");
     }
 }
 

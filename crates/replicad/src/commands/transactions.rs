@@ -67,14 +67,18 @@ const REPLY_MEMORY_PART: u64 = 4;
 /// The reply that any memory limit allows. It holds the largest set or hash of the default limits.
 const MIN_REPLY_BYTES: usize = 64 << 20;
 
+/// The reason why the commands of a [`Transaction::Unguarded`] fail.
+const UNGUARDED: &str = "WATCH is not supported, so the transaction that follows it is not \
+    executed; use SET IFEQ or DELEX IFEQ, or send the transaction without WATCH";
+
 /// The state of a connection after MULTI.
 pub(super) enum Transaction {
     Open(Block),
     /// A command could not be queued, so EXEC will fail.
     Aborted,
-    /// The cluster is not upgraded, or WATCH was refused. Clients send a whole transaction before
-    /// they read a reply, so MULTI succeeds, and each command fails with this reason.
-    Rejected(String),
+    /// WATCH was refused. Clients send a whole transaction before they read a reply, so MULTI
+    /// succeeds, and each command fails.
+    Unguarded,
 }
 
 /// The queued commands of a transaction.
@@ -103,7 +107,7 @@ pub(super) fn queue(session: &mut Session, spec: &'static Spec, words: &[Bytes])
     let transaction = session.transaction.as_mut()?;
     let queued = match &mut *transaction {
         _ if NOT_QUEUED.contains(&spec.name) => return None,
-        Transaction::Rejected(reason) => return Some(Reply::error(reason)),
+        Transaction::Unguarded => return Some(Reply::error(UNGUARDED)),
         _ if spec.name == "MULTI" => return Some(Reply::error("MULTI calls can not be nested")),
         Transaction::Aborted => Ok(()),
         Transaction::Open(block) => block.push(&session.shared, spec, words),
@@ -173,17 +177,10 @@ fn is_barrier(spec: &Spec) -> bool {
 
 fn multi(session: &mut Session, _: &[Bytes]) -> Started {
     let has_failed_watch = std::mem::take(&mut session.has_failed_watch);
-    session.transaction = Some(match session.backend().check_upgraded() {
-        Ok(()) if has_failed_watch => Transaction::Rejected(
-            "WATCH is not supported, so the transaction that follows it is not executed; use SET \
-             IFEQ or DELEX IFEQ, or send the transaction without WATCH"
-                .into(),
-        ),
-        Ok(()) => Transaction::Open(Block::default()),
-        Err(reason) => Transaction::Rejected(format!(
-            "MULTI is not supported yet: {reason}; no command between MULTI and EXEC or DISCARD \
-             is executed; use a pipeline without a transaction"
-        )),
+    session.transaction = Some(if has_failed_watch {
+        Transaction::Unguarded
+    } else {
+        Transaction::Open(Block::default())
     });
     Reply::OK.into()
 }
@@ -192,7 +189,7 @@ fn exec(session: &mut Session, _: &[Bytes]) -> Started {
     let aborted = |reason: &str| Reply::Error(format!("EXECABORT {reason}")).into();
     match session.transaction.take() {
         None => Reply::error("EXEC without MULTI").into(),
-        Some(Transaction::Rejected(reason)) => aborted(&reason),
+        Some(Transaction::Unguarded) => aborted(UNGUARDED),
         Some(Transaction::Aborted) => aborted("Transaction discarded because of previous errors."),
         Some(Transaction::Open(block)) => {
             let is_large = block.bytes > OVERLAPPED_BYTES;

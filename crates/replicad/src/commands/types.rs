@@ -3,7 +3,7 @@
 use super::table::Spec;
 use super::{counters, hashes, sets, strings};
 use crate::model::policies::RecordStep;
-use crate::model::store::{Kinds, Space};
+use crate::model::store::Kinds;
 
 /// The number of data types. `TYPES.len()` in a type causes a cycle in optimised test builds.
 pub(super) const TYPE_COUNT: usize = 4;
@@ -18,8 +18,6 @@ pub(super) struct DataType {
     pub(super) name: &'static str,
     /// The name in a `WRONGTYPE` error.
     pub(super) noun: &'static str,
-    /// The keyspace that stores the values.
-    pub(super) space: Space,
     /// Returns whether a key holds a value of this type.
     pub(super) is_in: fn(Kinds) -> bool,
     pub(super) commands: &'static [Spec],
@@ -47,12 +45,6 @@ impl DataType {
     /// Returns all types that a key holds.
     pub(super) fn all_in(kinds: Kinds) -> impl Iterator<Item = &'static Self> {
         TYPES.iter().copied().filter(move |it| (it.is_in)(kinds))
-    }
-
-    /// Returns the type that makes the commands of this type fail on a key. Types in the same
-    /// keyspace remain usable if concurrent writes have left both.
-    pub(super) fn conflict(&self, kinds: Kinds) -> Option<&'static Self> {
-        Self::all_in(kinds).find(|other| other.space != self.space || !(self.is_in)(kinds))
     }
 
     /// Returns the position in [`TYPES`].

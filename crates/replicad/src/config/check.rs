@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use super::address::{host, is_loopback, is_wildcard, port};
 use super::error::{SettingsError, SettingsErrors};
 use super::settings::{Conflict, NodeEntry, Settings, SyncMode, find};
-use crate::model::policies::MAX_SET_BYTES;
+use crate::limits::MIN_SET_BYTES;
 use crate::model::unix_time;
 use replica_runtime::net::tls::expiry;
 
@@ -210,7 +210,7 @@ impl Settings {
             }
             _ => limits.max_value_bytes,
         };
-        let largest = of_a_key.max(MAX_SET_BYTES);
+        let largest = of_a_key.max(MIN_SET_BYTES);
         let checks = [
             (
                 "limits.peer_frame_bytes",

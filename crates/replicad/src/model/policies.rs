@@ -25,10 +25,7 @@ pub use record::{
     RecordCell, RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, RecordWrite,
     Records, ScanRange,
 };
-pub(crate) use types::Told;
-pub use types::{MAX_SET_BYTES, StoredRecord, TypedWrite};
-#[expect(deprecated, reason = "the released paths stay")]
-pub use types::{MadeWrite, Types};
+pub use types::{StoredRecord, TypedWrite};
 
 /// A [`Policy`] that can serve one keyspace of the server. It translates a [`StoreRequest`] into a
 /// request of the replication protocol, and the outcome into a [`StoreAnswer`].
@@ -99,7 +96,6 @@ pub trait StorePolicy: Policy {
                 acknowledged,
                 seen,
                 stable,
-                effect: None,
             },
             other => StoreAnswer::Written {
                 took_effect: matches!(
@@ -113,7 +109,6 @@ pub trait StorePolicy: Policy {
                 acknowledged: 1,
                 seen: other.seen().clone(),
                 stable: Arc::clone(other.stable()),
-                effect: None,
             },
         }
     }

@@ -10,7 +10,6 @@ mod probe;
 mod scans;
 mod session;
 mod steps;
-mod upgrade;
 
 use bytes::Bytes;
 use crdt::Timestamp;
@@ -33,7 +32,6 @@ pub use scans::{NodePage, ScanError};
 pub use session::{InvalidSession, StoreSession};
 pub(crate) use steps::{Executed, has_string_steps, overwrites};
 pub use steps::{PendingSteps, StepAnswer, StepError, StepRequest, StepResults, Steps};
-pub use upgrade::NotUpgraded;
 
 /// A request to read or write one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -128,8 +126,7 @@ pub enum Operation {
         /// The amount, which may be negative.
         by: i64,
     },
-    /// Adds members to the set of a key. It does not take effect if that would take the set over
-    /// [`MAX_SET_BYTES`](crate::model::policies::MAX_SET_BYTES).
+    /// Adds members to the set of a key.
     Add {
         /// The members.
         members: Vec<Bytes>,
@@ -245,9 +242,6 @@ pub enum StoreAnswer {
         seen: Floor,
         /// The writes that every replica has. A session can drop them from its token.
         stable: Arc<CausalContext>,
-        /// The effect of a write to a counter or set, or `None` if the node forwarded the write. In
-        /// that case, read the result with [`Operation::Look`] and `seen` as the request's floor.
-        effect: Option<Effect>,
     },
 }
 
@@ -316,18 +310,6 @@ impl Record {
             set: !self.members.is_empty(),
         }
     }
-}
-
-/// The effect of a write on the coordinator's copy of a counter or set. It excludes concurrent
-/// writes on other nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Effect {
-    /// The counter after the write.
-    pub counter: Option<i64>,
-    /// The number of new members that the write added.
-    pub added: usize,
-    /// The number of members that the write removed.
-    pub removed: usize,
 }
 
 /// Which of a string, a counter and a set a key holds. [`Kinds`] also reports whether the key holds

@@ -29,8 +29,8 @@ use crate::backend::{
 };
 use crate::limits::Limits;
 use crate::model::store::{
-    ConflictPolicy, Contents, KeyPage, Kinds, NodePage, NotUpgraded, PendingAnswer, PendingSteps,
-    RecordProbe, ScanError, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, KeyPage, Kinds, NodePage, PendingAnswer, PendingSteps, RecordProbe,
+    ScanError, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 
@@ -48,9 +48,6 @@ pub(super) trait Cluster: Send + Sync + 'static {
     /// Returns the cluster's ID, or `None` before the bootstrap.
     fn id(&self) -> Option<ClusterId>;
 
-    /// Checks that no node runs version 0.1.0.
-    fn check_upgraded(&self) -> Result<(), NotUpgraded>;
-
     /// Returns the inbox of a node in this process while it runs.
     fn inbox(&self, node: NodeId) -> Option<Arc<dyn Inbox>>;
 
@@ -59,9 +56,6 @@ pub(super) trait Cluster: Send + Sync + 'static {
 
     /// Returns the layout of a node in this process, once the node knows it.
     fn layout(&self, node: NodeId) -> Option<Arc<Layout>>;
-
-    /// Returns whether a connected node runs a version that cannot list its keys for a peer.
-    fn predates_scans(&self, node: NodeId) -> bool;
 
     /// Asks another node for up to `limit` of its keys after the key `after`.
     fn page_of(self: Arc<Self>, node: NodeId, after: Option<Bytes>, limit: usize) -> PeerPage;
@@ -209,16 +203,10 @@ impl Backend for NodeBackend {
         if request.steps.space() == Space::Strings && self.conflict() == ConflictPolicy::Siblings {
             return rejected_steps(StepError::Siblings);
         }
-        let inbox = self.inbox_for(&request.key, request.steps.adds_data());
-        match (inbox, self.check_upgraded()) {
-            (Err(error), _) => rejected_steps(error),
-            (_, Err(reason)) => rejected_steps(reason),
-            (Ok(inbox), Ok(())) => inbox.submit_steps(request, self.options.node()),
+        match self.inbox_for(&request.key, request.steps.adds_data()) {
+            Ok(inbox) => inbox.submit_steps(request, self.options.node()),
+            Err(error) => rejected_steps(error),
         }
-    }
-
-    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        self.cluster.check_upgraded()
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {

@@ -21,7 +21,6 @@ use super::data_dir::{DataDir, DataDirError};
 use super::layouts::Owned;
 use super::options::{NetworkOptions, SpaceConfigs};
 use super::spaces::{Spaces, Traced};
-use super::upgrade::Upgraded;
 use crate::backend::Backend;
 use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
 use crate::model::lock;
@@ -280,7 +279,7 @@ impl Shared {
         let configs = self.configs(node);
         let loaded = host::load(
             |build| host::open_file(&file, &configs.keyspaces(), &origin, build),
-            |source| Spaces::load(source, &configs, Upgraded::always()),
+            |source| Spaces::load(source, &configs),
         );
         let (spaces, disk) = loaded.map_err(|error| match error {
             OpenError::Store(error) => StartError::Store { node, error },

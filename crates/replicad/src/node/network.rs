@@ -9,7 +9,7 @@ use replica_runtime::host::{
     self, Actor, BeginError, Control, Directory, Home, Host, Mailbox, Service,
 };
 use replica_runtime::net::Frame;
-use replica_runtime::net::tcp::{TcpTransport, Versions};
+use replica_runtime::net::tcp::TcpTransport;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Instant;
@@ -21,7 +21,6 @@ use super::options::NetworkOptions;
 use super::overview::Report;
 use super::questions::{Askers, Questions};
 use super::spaces::{Spaces, Traced};
-use super::upgrade::Upgraded;
 use super::wire::PeerMessage;
 use crate::backend::NodeState;
 use crate::model::policies::StringPolicy;
@@ -38,7 +37,6 @@ pub(super) struct Network {
     pub(super) transport: OnceLock<Arc<TcpTransport>>,
     /// Set when the actor starts.
     pub(super) inbox: OnceLock<Arc<dyn Inbox>>,
-    pub(super) upgraded: Upgraded,
     pub(super) owned: Arc<Owned>,
     pub(super) questions: Mutex<Questions>,
     pub(super) askers: Askers,
@@ -87,7 +85,6 @@ impl Network {
                 started: Instant::now(),
                 transport: OnceLock::new(),
                 inbox: OnceLock::new(),
-                upgraded: Upgraded::default(),
                 questions: Mutex::new(Questions::new()),
                 askers: Askers::default(),
                 metrics: Arc::default(),
@@ -141,14 +138,10 @@ impl<S: StringPolicy> Service for Server<S> {
         let network = self.network.upgrade().ok_or_else(dropped)?;
         let transport = network.transport.get().ok_or_else(dropped)?;
         let configs = &network.options.configs;
-        network.try_upgrade();
         let (mut spaces, disk) = host::load(
             |build| home.open(build),
-            |source| Spaces::<S>::load(source, configs, network.upgraded.clone()),
+            |source| Spaces::<S>::load(source, configs),
         )?;
-        if spaces.strings.is_upgraded() || spaces.types.is_upgraded() {
-            network.complete_upgrade();
-        }
         spaces.max_forwarded_reply_bytes = self.max_reply_bytes;
         spaces.track_layout(Arc::clone(&network.owned), configs.clone());
         let store = disk.reader();
@@ -197,10 +190,6 @@ impl<S: StringPolicy> Service for Server<S> {
 
     fn encode_standing(&self, standing: ClusterStanding) -> Frame {
         PeerMessage::<S>::Standing(standing).frame()
-    }
-
-    fn greeted(&self, _: NodeId, versions: Versions) {
-        self.with_network(|network| network.handle_greeting(versions));
     }
 
     fn trusts_handshake(&self) -> bool {

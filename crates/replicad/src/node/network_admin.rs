@@ -16,12 +16,10 @@ use super::inbox::Inbox;
 use super::layouts::admin_error;
 use super::network::Network;
 use super::questions::Reply;
-use super::scans;
 use super::status::without_data;
 use super::verifying::unsaid;
 use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
-use crate::model::store::NotUpgraded;
 
 /// How long a peer may take to report its status.
 const STATUS_PATIENCE: Duration = Duration::from_secs(2);
@@ -46,10 +44,6 @@ impl Cluster for Network {
         self.host.cluster()
     }
 
-    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        self.check_upgraded()
-    }
-
     fn inbox(&self, _: NodeId) -> Option<Arc<dyn Inbox>> {
         self.own_inbox().ok()
     }
@@ -62,20 +56,9 @@ impl Cluster for Network {
         self.host.layout()
     }
 
-    fn predates_scans(&self, node: NodeId) -> bool {
-        let offered = self
-            .transport
-            .get()
-            .and_then(|it| it.offered_versions(node));
-        offered.is_some_and(|versions| versions.max < scans::VERSION)
-    }
-
     fn page_of(self: Arc<Self>, node: NodeId, after: Option<Bytes>, limit: usize) -> PeerPage {
         let timeout = Duration::from_millis(self.options.configs.strings.request_timeout_ms);
         Box::pin(async move {
-            if self.transport.get()?.version(node) < scans::VERSION {
-                return None;
-            }
             // A peer that is still connecting would lose the query or its reply.
             if !self.host.is_reachable(node) {
                 time::sleep(REACHABLE_INTERVAL).await;

@@ -9,11 +9,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use crate::backend::AdminError;
-use crate::limits::Limits;
-use crate::model::policies::MAX_SET_BYTES;
+use crate::limits::{Limits, MIN_SET_BYTES};
 use crate::model::store::{ConflictPolicy, Space};
 
-/// The space for a counter beside a set of [`MAX_SET_BYTES`].
+/// The space for a counter beside a set of [`MIN_SET_BYTES`].
 const COUNTER_BYTES: usize = 4 << 10;
 
 /// The settings of one node.
@@ -111,12 +110,12 @@ impl SpaceConfigs {
     /// Returns the settings with which the keyspace of records runs.
     ///
     /// A record must fit in a peer message as a string must, so it gets the same size limit. A set
-    /// that version 0.1.0 accepts always fits.
+    /// of [`MIN_SET_BYTES`] always fits.
     pub(super) fn records(&self) -> Config {
         let limit = self
             .strings
             .max_cell_bytes
-            .max(MAX_SET_BYTES + COUNTER_BYTES);
+            .max(MIN_SET_BYTES + COUNTER_BYTES);
         Config {
             max_cell_bytes: self.types.max_cell_bytes.min(limit),
             ..self.types.clone()

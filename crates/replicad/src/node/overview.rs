@@ -25,9 +25,8 @@ use crate::telemetry::metrics::{DURATION_BOUNDS, RequestMetrics, Totals};
 /// How long a node's event loop may take to report. Its peers wait twice as long.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What one node reports about itself. It travels as JSON, so later versions can add fields.
+/// What one node reports about itself. It travels as JSON, which the page reads too.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub(super) struct Report {
     state: String,
     is_disk_stalled: bool,
@@ -102,10 +101,8 @@ pub(super) async fn report(
 
 impl Row {
     fn is_serving(&self) -> bool {
-        match &self.report {
-            Ok(report) => report.state == NodeState::Up.as_str() && !report.is_disk_stalled,
-            Err((state, _)) => *state == "connected",
-        }
+        let report = self.report.as_ref();
+        report.is_ok_and(|report| report.state == NodeState::Up.as_str() && !report.is_disk_stalled)
     }
 }
 
@@ -158,11 +155,6 @@ impl Network {
                 Err((
                     "unreachable",
                     cause.unwrap_or_else(|| "not connected yet".into()),
-                ))
-            } else if transport.version(peer) < super::upgrade::VERSION {
-                Err((
-                    "connected",
-                    "it runs version 0.1.0, which sends no report".into(),
                 ))
             } else {
                 Ok(self.ask_report(peer))

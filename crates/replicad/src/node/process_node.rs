@@ -19,7 +19,6 @@ use super::network::Network;
 use super::options::NetworkOptions;
 use super::overview::overview;
 use super::scrape::scrape;
-use super::upgrade;
 use crate::backend::{Backend, BoxFuture, Membership, NodeState};
 use crate::model::policies::StringPolicy;
 use crate::telemetry::logs::shown;
@@ -138,22 +137,14 @@ impl<S: StringPolicy> ProcessNode<S> {
         }
         peers.retain(|peer| *peer != node);
         let joined_at = dir.invitation().map(|it| it.layout_version);
-        let is_upgraded = joined_at.is_some() || options.configs.strings.nodes == 1;
-        if is_upgraded {
-            transport.versions.min = transport.versions.min.max(upgrade::VERSION);
-        }
         let terms = StoreTerms::new(options.conflict, &options.configs.strings);
         dir.keep_terms(terms)?;
         transport.terms = Some(terms);
         let frame_bytes = transport.limits.max_frame_bytes;
         let home = Directory::new(dir, options.store, options.configs.keyspaces());
         let network = new_network(options, peers, home, frame_bytes);
-        if is_upgraded {
-            network.upgraded.set();
-        }
         let transport = Arc::new(connect(&network, transport, advertised).await?);
         network.transport.get_or_init(|| Arc::clone(&transport));
-        network.try_upgrade();
         network.host.connect(transport);
         let begins = begin(Arc::clone(&network), bootstrap, joined_at, frame_bytes);
         Ok((Self::of(network), Box::pin(begins)))

@@ -188,7 +188,7 @@ impl Network {
         })
     }
 
-    /// Asks another node for its report. That node must speak wire version 6.
+    /// Asks another node for its report.
     pub(super) fn ask_report(&self, to: NodeId) -> Reply<Report> {
         self.ask(to, Message::AskReport)
     }
@@ -203,7 +203,7 @@ impl Network {
         });
     }
 
-    /// Asks another node for a page of its keys. That node must speak wire version 7.
+    /// Asks another node for a page of its keys.
     pub(super) fn ask_keys(
         &self,
         to: NodeId,

@@ -17,9 +17,6 @@ use tokio::time::{self, Instant};
 use super::backend::NodeBackend;
 use crate::model::store::{KeyPage, Kinds, NodePage, ScanError};
 
-/// The first wire version in which a node lists its keys for a peer.
-pub(super) const VERSION: u16 = 7;
-
 /// How often the nodes are asked again while their replies do not cover a partition.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -27,8 +24,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 struct Pages {
     layout: Arc<Layout>,
     placement: Placement,
-    /// The connected nodes that run a version before [`VERSION`].
-    old: BTreeSet<NodeId>,
     /// The number of replicas that have listed each partition.
     replies: BTreeMap<PartitionId, usize>,
     /// The kinds that each replica has listed for a key.
@@ -58,18 +53,13 @@ impl NodeBackend {
                 .partitions()
                 .flat_map(|id| pages.layout.owners(id));
             let peers: BTreeSet<NodeId> = peers.filter(|node| *node != own).collect();
-            pages.old.extend(
-                peers
-                    .iter()
-                    .filter(|node| self.cluster.predates_scans(**node)),
-            );
-            if pages.is_complete(level) {
-                return pages.check(level).map(|()| pages.merge(limit));
+            if pages.check(level).is_ok() {
+                return Ok(pages.merge(limit));
             }
             let ask = |node| Arc::clone(&self.cluster).page_of(node, after.clone(), limit);
             let mut asked: JoinSet<_> = peers.into_iter().map(ask).collect();
             let mut is_moving = pages.layout.is_changing();
-            while !pages.is_complete(level)
+            while pages.check(level).is_err()
                 && let Ok(Some(reply)) = time::timeout_at(deadline, asked.join_next()).await
             {
                 match reply {
@@ -93,7 +83,6 @@ impl Pages {
         Self {
             layout,
             placement,
-            old: BTreeSet::new(),
             replies: BTreeMap::new(),
             keys: BTreeMap::new(),
             end: None,
@@ -128,38 +117,16 @@ impl Pages {
         quorums.unwrap_or(self.layout.quorums()).read
     }
 
-    /// Returns how many replicas of a partition have replied, how many `level` requires, and how
-    /// many are too old to reply.
-    fn counts(&self, partition: PartitionId, level: Level) -> (usize, usize, usize) {
-        let replicas = self.layout.owners(partition);
-        let needed = match level {
-            Level::One => 1,
-            Level::All => replicas.len(),
-            _ => self.read_quorum(partition) as usize,
-        };
-        let replied = self.replies.get(&partition).copied().unwrap_or(0);
-        let old = replicas.iter().filter(|node| self.old.contains(node));
-        (replied, needed, old.count())
-    }
-
-    /// Returns whether each partition has the replies that `level` requires, or those of all its
-    /// upgraded replicas.
-    fn is_complete(&self, level: Level) -> bool {
-        self.layout.partitions().all(|partition| {
-            let (replied, needed, old) = self.counts(partition, level);
-            replied >= needed || replied + old >= self.layout.owners(partition).len()
-        })
-    }
-
-    /// Checks that enough replicas have listed each partition. Old replicas make up for missing
-    /// replies, so that scans continue while a rolling upgrade restarts a node.
+    /// Checks that each partition has the replies that `level` requires.
     fn check(&self, level: Level) -> Result<(), ScanError> {
         for partition in self.layout.partitions() {
-            let (replied, needed, old) = self.counts(partition, level);
-            if replied == 0 && old > 0 {
-                return Err(ScanError::LocalOnly);
-            }
-            if replied + old < needed {
+            let needed = match level {
+                Level::One => 1,
+                Level::All => self.layout.owners(partition).len(),
+                _ => self.read_quorum(partition) as usize,
+            };
+            let replied = self.replies.get(&partition).copied().unwrap_or(0);
+            if replied < needed {
                 return Err(ScanError::TooFewReplicas {
                     partition,
                     replied,
@@ -241,27 +208,6 @@ mod tests {
             expected.map(|(key, it)| (Bytes::from(key), it))
         );
         assert_eq!(merged.next, Some("d".into()));
-    }
-
-    #[test]
-    fn scan_beside_old_replicas_waits_for_the_upgraded_ones_and_needs_one() {
-        let config = Config {
-            partitions: 1,
-            ..Config::new(NodeId(1), 3)
-        };
-        for (old, replies, is_complete, checked) in [
-            (1, 1, false, Ok(())),
-            (1, 2, true, Ok(())),
-            (2, 1, true, Ok(())),
-            (2, 0, false, Err(ScanError::LocalOnly)),
-            (3, 0, true, Err(ScanError::LocalOnly)),
-        ] {
-            let mut pages = Pages::new(Arc::new(Layout::first(&config)), config.placement());
-            pages.old.extend((1..=old).map(NodeId));
-            pages.replies.insert(PartitionId(0), replies);
-            assert_eq!(pages.is_complete(Level::Quorum), is_complete, "{old} old");
-            assert_eq!(pages.check(Level::Quorum), checked, "{old} old");
-        }
     }
 
     #[test]

@@ -37,11 +37,6 @@ pub(super) async fn scrape(network: &Network) -> String {
         states.map(|of| (label("state", &of.as_str()), u64::from(of == state))),
     );
     figures.gauge(
-        "cluster_upgraded",
-        "1 once no node runs version 0.1.0, so that all commands are available",
-        u64::from(network.upgraded.is_set()),
-    );
-    figures.gauge(
         "uptime_seconds",
         "Seconds since the process was started",
         network.started.elapsed().as_secs(),

@@ -17,11 +17,10 @@ use super::options::SpaceConfigs;
 use super::probes::{Probes, Tally};
 use super::requests::{Client, Done, Job};
 use super::trails::{self, Trails};
-use super::upgrade::Upgraded;
 use super::view::{Clock, View};
 use super::wire::{KeyspaceMessage, RequestName};
-use crate::model::policies::{RecordWrite, Records, StorePolicy as _, StringPolicy, Told};
-use crate::model::store::{RecordProbe, Space, StepRequest, Steps, StoreAnswer, StoreRequest};
+use crate::model::policies::{RecordWrite, Records, StorePolicy as _, StringPolicy};
+use crate::model::store::{RecordProbe, Space, StepRequest, Steps};
 
 /// A protocol message, and the name of its request if that is traced.
 pub(super) type Traced<S> = (KeyspaceMessage<S>, Option<RequestName>);
@@ -33,15 +32,8 @@ pub(super) struct Spaces<S: StringPolicy> {
     pub(super) types: Node<Records>,
     /// The most bytes of results that a peer message can carry.
     pub(super) max_forwarded_reply_bytes: usize,
-    /// The network sets this flag. It is checked before every input, because an input that needs
-    /// the upgrade can overtake the signal.
-    upgraded: Upgraded,
-    /// Whether the keyspaces know of the upgrade.
-    is_upgraded: bool,
     /// `None` if the layout never changes.
     following: Option<Following>,
-    /// The slots in which the local writes to counters and sets report their effects.
-    effects: BTreeMap<RequestId, Told>,
     /// The key on which each connection may have a write that yields to another operation.
     yielded: BTreeMap<usize, Bytes>,
     lines: Lines,
@@ -66,39 +58,32 @@ struct Following {
 const KEPT_OUTPUTS: usize = 1 << 12;
 
 impl<S: StringPolicy> Spaces<S> {
-    pub(super) fn new(mut strings: Node<S>, mut types: Node<Records>, upgraded: Upgraded) -> Self {
+    pub(super) fn new(mut strings: Node<S>, mut types: Node<Records>) -> Self {
         strings.hedge_reads(true);
         types.hedge_reads(true);
         strings.collect_pushes(true);
         types.collect_pushes(true);
-        let mut spaces = Self {
+        strings.handle_upgraded();
+        types.handle_upgraded();
+        Self {
             strings,
             types,
             max_forwarded_reply_bytes: usize::MAX,
-            upgraded,
-            is_upgraded: false,
             following: None,
-            effects: BTreeMap::new(),
             yielded: BTreeMap::new(),
             lines: Lines::default(),
             admission: Admission::at(Now::default()),
             probes: Probes::default(),
             trails: Trails::default(),
             buffers: Default::default(),
-        };
-        spaces.follow_upgrade();
-        spaces
+        }
     }
 
     /// Builds both keyspaces from a node's stored data.
-    pub(super) fn load(
-        source: &Source<'_>,
-        configs: &SpaceConfigs,
-        upgraded: Upgraded,
-    ) -> Result<Self, StorageError> {
+    pub(super) fn load(source: &Source<'_>, configs: &SpaceConfigs) -> Result<Self, StorageError> {
         let strings = source.node(Space::Strings, &configs.strings)?;
         let types = source.follower(&strings, Space::Types, &configs.records())?;
-        Ok(Self::new(strings, types, upgraded))
+        Ok(Self::new(strings, types))
     }
 
     /// Updates `owned` and the size limits in `configs` whenever the layout changes.
@@ -115,20 +100,11 @@ impl<S: StringPolicy> Spaces<S> {
         View {
             spaces: [&self.strings, &self.types],
             clock: Clock::System,
-            is_upgraded: self.upgraded.is_set(),
         }
     }
 
     const fn node(&self) -> NodeId {
         self.strings.config().node
-    }
-
-    fn follow_upgrade(&mut self) {
-        if !self.is_upgraded && self.upgraded.is_set() {
-            self.is_upgraded = true;
-            self.strings.handle_upgraded();
-            self.types.handle_upgraded();
-        }
     }
 
     fn follow_layout(&mut self) {
@@ -159,7 +135,7 @@ impl<S: StringPolicy> Spaces<S> {
         match job {
             Job::Operation(request, probe) => match request.operation.space() {
                 Space::Strings => self.start_on_string(id, S::request(request), probe, admission),
-                Space::Types => self.start_on_record(id, request, admission),
+                Space::Types => admission.request(&mut self.types, id, Records::request(request)),
             },
             Job::Steps(request) => self.start_steps(id, request, admission),
         }?;
@@ -216,34 +192,11 @@ impl<S: StringPolicy> Spaces<S> {
         probe: Option<RecordProbe>,
         admission: Admission,
     ) -> Result<(), RequestError> {
-        // Version 0.1.0 cannot decode the messages of a probe.
-        let probe = probe.filter(|_| self.is_upgraded);
         let probe = probe.map(|probe| (Tally::new(&request, &self.types), probe));
         admission.request(&mut self.strings, id, request)?;
         if let Some((tally, probe)) = probe {
             self.probes.start(id, tally, probe, &self.types);
         }
-        Ok(())
-    }
-
-    fn start_on_record(
-        &mut self,
-        id: RequestId,
-        request: StoreRequest,
-        admission: Admission,
-    ) -> Result<(), RequestError> {
-        let mut request = Records::request(request);
-        let mut told = None;
-        if let Command::Write { key, write, .. } = &mut request.command {
-            if self.is_upgraded {
-                write.upgrade();
-            }
-            if self.types.partition_for(key).is_some() {
-                told = Some(write.tell());
-            }
-        }
-        admission.request(&mut self.types, id, request)?;
-        self.effects.extend(told.map(|told| (id, told)));
         Ok(())
     }
 
@@ -253,9 +206,6 @@ impl<S: StringPolicy> Spaces<S> {
         request: StepRequest,
         admission: Admission,
     ) -> Result<(), RequestError> {
-        if !self.is_upgraded {
-            return Err(RequestError::NotUpgraded);
-        }
         let key = request.key;
         match request.steps {
             Steps::String(steps) => {
@@ -304,20 +254,6 @@ impl<S: StringPolicy> Spaces<S> {
             .sent(self.strings.config().node, to, &message, requester);
         Output::Send(to, (message, name))
     }
-
-    /// Adds the effect of a local write to its reply.
-    fn with_effect(
-        &mut self,
-        id: RequestId,
-        mut result: Result<Done, RequestError>,
-    ) -> Output<Self> {
-        if let Some(told) = self.effects.remove(&id)
-            && let Ok(Done::Operation(StoreAnswer::Written { effect, .. })) = &mut result
-        {
-            *effect = told.0.get().cloned();
-        }
-        Output::Reply(id, result)
-    }
 }
 
 impl<S: StringPolicy> Machine for Spaces<S> {
@@ -350,7 +286,6 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         job: Job,
         admission: Admission,
     ) -> Result<(), RequestError> {
-        self.follow_upgrade();
         trails::asked(self.node(), id, &job);
         self.admission = admission;
         match job
@@ -367,7 +302,6 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     }
 
     fn handle_message(&mut self, from: NodeId, (message, name): Traced<S>, admission: Admission) {
-        self.follow_upgrade();
         self.admission = admission;
         let requester = || match &message {
             KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
@@ -391,7 +325,6 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     }
 
     fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>) {
-        self.follow_upgrade();
         self.advance_lines(outputs);
         let (mut strings, mut types) = std::mem::take(&mut self.buffers);
         // A message can carry the name of only one traced request.
@@ -419,7 +352,7 @@ impl<S: StringPolicy> Machine for Spaces<S> {
                     self.send(to, KeyspaceMessage::Records(message))
                 }
                 NodeOutput::Reply { request, result } => {
-                    self.with_effect(request, result.map(Done::of::<Records>))
+                    Output::Reply(request, result.map(Done::of::<Records>))
                 }
             });
         }

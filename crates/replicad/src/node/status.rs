@@ -67,28 +67,20 @@ pub(super) async fn status(
         Err(state) => return without_data(node, address, state),
     };
     let failed = without_data(node, address, NodeState::Failed);
-    let read = inbox.inspect(|view| (view.summary(), view.partitions(), view.is_upgraded));
-    let Some((summary, partitions, is_upgraded)) = read.await else {
+    let read = inbox.inspect(|view| (view.summary(), view.partitions()));
+    let Some((summary, partitions)) = read.await else {
         return failed.with_impairments(&inbox.impairments());
     };
     let layout = inbox.control().layout();
     let membership = layout.map_or(Membership::Member, |it| Membership::of(node, &it));
-    // Upgraded nodes remove remains in the background, which must not make an idle cluster's
-    // checksums differ. Version 0.1.0 includes them.
-    let remains = if is_upgraded {
-        Remains::Excluded
-    } else {
-        Remains::Included
-    };
     let empty = failed.clone();
-    let work = move || with_data(empty, &summary, checksum(partitions, remains));
+    let work = move || with_data(empty, &summary, checksum(partitions));
     match tokio::task::spawn_blocking(work).await {
         Ok(status) => NodeStatus {
             state: inbox.state(),
             ..status
         }
         .with_membership(membership)
-        .with_upgrade(is_upgraded)
         .with_impairments(&inbox.impairments()),
         Err(_) => failed,
     }
@@ -133,12 +125,13 @@ fn with_data(status: NodeStatus, summary: &Summary, checksum: u128) -> NodeStatu
     }
 }
 
-/// Hashes every entry of the partitions.
-fn checksum(partitions: Vec<PartitionView>, remains: Remains) -> u128 {
+/// Hashes the entries of the partitions, except for the metadata of deleted keys. Nodes remove that
+/// in the background, which must not make the checksums of an idle cluster differ.
+fn checksum(partitions: Vec<PartitionView>) -> u128 {
     let sums = partitions.into_iter().map(|partition| {
         // The salt makes equal entries in different partitions or keyspaces contribute differently.
         let salt = u128::from(partition.id.0) << 1 | u128::from(partition.space as u8);
-        (partition.checksum)(remains).wrapping_mul(salt << 1 | 1)
+        (partition.checksum)(Remains::Excluded).wrapping_mul(salt << 1 | 1)
     });
     sums.fold(0, u128::wrapping_add)
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use replica::api::{PartitionId, Placement, RequestId};
 use replica::protocol::{Node, Now, Start};
-use replica::{ClockKind, Config, NodeId, Policy, RequestError};
+use replica::{ClockKind, Config, Level, NodeId, Policy, RequestError};
 use replica_runtime::host::{Admission, Machine as _, Output};
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -14,7 +14,6 @@ use std::time::Duration;
 use super::backend::{Admin, other, refused};
 use super::requests::{Client, Job};
 use super::spaces::{Spaces, Traced};
-use super::upgrade::Upgraded;
 use super::view::{Clock, View};
 use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
@@ -23,8 +22,8 @@ use crate::limits::Limits;
 use crate::model::lock;
 use crate::model::policies::StringPolicy;
 use crate::model::store::{
-    ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
-    RecordProbe, ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError,
+    ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
 };
 use replica_runtime::disk::SnapshotReport;
 
@@ -175,7 +174,7 @@ fn open<S: StringPolicy>(strings: Config, start: Start, random: u64, now: Now) -
     let valid = "a valid configuration";
     let strings = Node::open(strings, start, |_| None, random, now).expect(valid);
     let types = Node::open_following(&strings, types, start, |_| None, random, now);
-    Spaces::new(strings, types.expect(valid), Upgraded::always())
+    Spaces::new(strings, types.expect(valid))
 }
 
 /// Panics if the state of one of the node's partitions breaks an invariant.
@@ -188,9 +187,13 @@ pub(crate) fn check_invariants<P: Policy>(node: &Node<P>) {
 impl<S: StringPolicy> World<S> {
     /// Returns the local replica of the front node, at the current virtual time.
     fn view(&self) -> View<'_> {
+        self.view_of(self.front)
+    }
+
+    fn view_of(&self, node: usize) -> View<'_> {
         View {
             clock: Clock::At(self.now.unix_ms),
-            ..self.nodes[self.front].view()
+            ..self.nodes[node].view()
         }
     }
 
@@ -299,10 +302,6 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         answer
     }
 
-    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        Ok(())
-    }
-
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
         self.world().view().read_one(request)
     }
@@ -359,6 +358,17 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         limit: usize,
     ) -> BoxFuture<Result<KeyPage, RequestError>> {
         Box::pin(ready(self.world().view().scan(after.as_ref(), limit)))
+    }
+
+    /// Lists the keys of node 1, which is a replica of every key.
+    fn scan_cluster(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+        _: Level,
+    ) -> BoxFuture<Result<KeyPage, ScanError>> {
+        let page = self.world().view_of(0).scan(after.as_ref(), limit);
+        Box::pin(ready(page.map_err(ScanError::from)))
     }
 
     fn key_count(&self) -> Result<usize, RequestError> {

@@ -9,13 +9,14 @@ use replica_runtime::host::{Actor, Batches, Disk, Flush, InboxLimits, Machine as
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::inbox::Inbox;
 use super::spaces::Spaces;
-use super::upgrade::Upgraded;
 use crate::backpressure::share::{Bound, Share};
-use crate::model::store::{Effect, Operation, StoreAnswer, StoreRequest};
+use crate::model::policies::{RecordReply, RecordStep};
+use crate::model::store::{Operation, StepRequest, StepResults, Steps, StoreAnswer, StoreRequest};
 
 /// A store that syncs at an interval.
 #[derive(Default)]
@@ -55,7 +56,7 @@ impl Stepping {
         };
         let strings = Node::bootstrap(config.clone(), 1, Now::default()).expect("valid");
         let types = Node::bootstrap(config, 1, Now::default()).expect("valid");
-        let mut spaces = Spaces::new(strings, types, Upgraded::always());
+        let mut spaces = Spaces::new(strings, types);
         spaces.take_batches(Flush::All, &mut Vec::new());
         let (actor, mailbox) = Actor::new(
             spaces,
@@ -79,10 +80,17 @@ impl Stepping {
         self.execute(StoreRequest::new("k".into(), operation))
     }
 
-    fn effect(&mut self, operation: Operation) -> Effect {
-        match self.ask(operation) {
-            Ok(StoreAnswer::Written { effect, .. }) => effect.expect("the node owns the key"),
-            other => panic!("not written: {other:?}"),
+    fn step(&mut self, step: RecordStep) -> RecordReply {
+        let request = StepRequest::new("k".into(), Steps::Record(vec![step]));
+        let mut answer = self.inbox.submit_steps(request.at(Level::One), NodeId(1));
+        self.actor.step();
+        let context = &mut Context::from_waker(Waker::noop());
+        let Poll::Ready(Ok(answer)) = answer.as_mut().poll(context) else {
+            panic!("the step was not executed");
+        };
+        match answer.results {
+            StepResults::Record(mut results) => results.remove(0).expect("the step succeeds"),
+            other => panic!("not of a record: {other:?}"),
         }
     }
 }
@@ -112,28 +120,27 @@ fn writes_to_counters_and_sets_report_their_effects() {
     let mut node = Stepping::on(FakeDisk::default());
     let members =
         |names: &[&'static str]| names.iter().copied().map(Bytes::from).collect::<Vec<_>>();
+    for (step, count) in [
+        (RecordStep::SetAdd(members(&["x", "y", "x"])), 2),
+        (RecordStep::SetAdd(members(&["x", "y"])), 0),
+        (RecordStep::SetRemove(members(&["y", "z", "y"])), 1),
+    ] {
+        assert_eq!(node.step(step), RecordReply::Count(count));
+    }
+    node.ask(Operation::Drop).expect("the set is deleted");
+    let sums = [5, 0, -7].map(|by| node.step(RecordStep::CounterAdd(by)));
+    assert_eq!(sums, [5, 5, -2].map(RecordReply::Integer));
     let add = Operation::Add {
-        members: members(&["x", "y"]),
+        members: members(&["x"]),
     };
-    let added = node.effect(add.clone());
-    assert_eq!((added.added, added.removed), (2, 0));
-    assert_eq!(node.effect(add).added, 0);
-    assert_eq!(
-        node.effect(Operation::Remove {
-            members: members(&["y", "z"])
-        })
-        .removed,
-        1
-    );
-    let counts = [5, 0, -7].map(|by| node.effect(Operation::Increment { by }).counter);
-    assert_eq!(counts, [Some(5), Some(5), Some(-2)]);
+    node.ask(add).expect("a set is added beside the counter");
     let Ok(StoreAnswer::Record { record, .. }) = node.ask(Operation::Look) else {
         panic!("not a record");
     };
     assert_eq!(record.counter, Some(-2));
     assert!(record.members.iter().eq(&members(&["x"])));
     assert_eq!(node.inbox.control().key_count(), 1);
-    assert_eq!(node.effect(Operation::Drop), Effect::default());
+    node.ask(Operation::Drop).expect("the record is deleted");
     assert_eq!(
         node.inbox.control().key_count(),
         0,

@@ -27,8 +27,6 @@ pub(super) struct View<'a> {
     /// In the order of [`Space::ALL`].
     pub(super) spaces: [&'a dyn SpaceView; 2],
     pub(super) clock: Clock,
-    /// Whether no node runs version 0.1.0.
-    pub(super) is_upgraded: bool,
 }
 
 /// The source of the time that decides whether a key has expired.

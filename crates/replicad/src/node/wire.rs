@@ -10,7 +10,6 @@
 //! no node of an earlier version remains. It also adds the reports of the status page. Version 7 adds
 //! the pages of a scan. The golden tests freeze the bytes.
 
-mod released;
 #[cfg(test)]
 mod slice_tests;
 
@@ -27,8 +26,6 @@ use super::status::StatusMessage;
 use crate::model::policies::{Records, StringPolicy};
 use crate::model::store::NodePage;
 
-#[expect(deprecated, reason = "the released paths stay")]
-pub use released::{SpaceMessage, WireMessage};
 pub use replica_runtime::host::wire::InvalidMessage;
 
 /// A message between two nodes.

@@ -5,7 +5,6 @@ mod removals;
 mod secured;
 
 use super::*;
-use crate::backend::fake::ClusterMode::{self, Legacy, Upgraded};
 use crate::backend::fake::Fake;
 use crate::client::{Client, ClientError, Value};
 use crate::limits::Limits;
@@ -113,103 +112,89 @@ async fn a_pipeline_is_answered_in_order() {
 
 #[tokio::test]
 async fn commands_overlap_and_those_behind_a_deletion_wait_for_it() {
-    for (mode, requests) in [(Upgraded, 3), (Legacy, 5)] {
-        let served = Served::new(Limits::default()).await;
-        served.fake.state().mode = mode;
-        served.fake.state().holding = true;
-        let mut client = served.client().await;
-        let commands: [&[&[u8]]; 4] = [
-            &[b"SET", b"a", b"1"],
-            &[b"GET", b"b"],
-            &[b"DEL", b"a"],
-            &[b"SET", b"a", b"2"],
-        ];
-        for words in commands {
-            client.queue(words);
+    let requests = 3;
+    let served = Served::new(Limits::default()).await;
+    served.fake.state().holding = true;
+    let mut client = served.client().await;
+    let commands: [&[&[u8]]; 4] = [
+        &[b"SET", b"a", b"1"],
+        &[b"GET", b"b"],
+        &[b"DEL", b"a"],
+        &[b"SET", b"a", b"2"],
+    ];
+    for words in commands {
+        client.queue(words);
+    }
+    let replies = tokio::spawn(async move {
+        let mut replies = Vec::new();
+        for _ in 0..4 {
+            replies.push(client.receive().await.unwrap());
         }
+        replies
+    });
+    until(|| served.fake.state().request_count() == requests).await;
+    time::sleep(Duration::from_millis(20)).await;
+    assert_eq!(
+        served.fake.state().request_count(),
+        requests,
+        "the second SET waits"
+    );
+    until(|| {
+        served.fake.release();
+        replies.is_finished()
+    })
+    .await;
+    assert_eq!(
+        replies.await.unwrap(),
+        [text("OK"), Value::Null, Value::Integer(1), text("OK")]
+    );
+    let put = |value| Operation::put(Bytes::from_static(value));
+    let request = |(key, operation)| StoreRequest::new(Bytes::from_static(key), operation);
+    let expected = [
+        (&b"a"[..], put(b"1")),
+        (b"b", Operation::Get),
+        (b"a", Operation::Get),
+        (b"a", Operation::delete()),
+        (b"a", put(b"2")),
+    ]
+    .map(request)
+    .to_vec();
+    assert_eq!(served.fake.state().submitted, expected);
+}
+
+#[tokio::test]
+async fn command_that_would_be_seen_out_of_order_waits() {
+    // How many requests the first command makes, and the second one, which has to wait for it.
+    let pairs: [(&str, usize, &str); 5] = [
+        ("STRLEN a", 1, "SET a 1"),
+        ("EXISTS a", 1, "DEL a"),
+        ("SET a 1", 1, "SADD a m"),
+        ("SADD a m", 1, "SET a 1"),
+        ("SET a 1", 1, "SMEMBERS a"),
+    ];
+    for (first, requests, second) in pairs {
+        let served = Served::new(Limits::default()).await;
+        served.fake.state().holding = true;
+        let bytes = format!("{first}\r\n{second}\r\n");
+        let mut stream = served.raw().await;
+        stream.write_all(bytes.as_bytes()).await.expect("sent");
+        until(|| served.fake.state().request_count() >= requests).await;
+        time::sleep(Duration::from_millis(20)).await;
+        let submitted = served.fake.state().request_count();
+        assert_eq!(submitted, requests, "{second} waits for {first}");
         let replies = tokio::spawn(async move {
-            let mut replies = Vec::new();
-            for _ in 0..4 {
-                replies.push(client.receive().await.unwrap());
-            }
+            stream.shutdown().await.expect("half closed");
+            let mut replies = String::new();
+            stream.read_to_string(&mut replies).await.expect("answered");
             replies
         });
-        until(|| served.fake.state().request_count() == requests).await;
-        time::sleep(Duration::from_millis(20)).await;
-        assert_eq!(
-            served.fake.state().request_count(),
-            requests,
-            "the second SET waits"
-        );
         until(|| {
             served.fake.release();
             replies.is_finished()
         })
         .await;
-        assert_eq!(
-            replies.await.unwrap(),
-            [text("OK"), Value::Null, Value::Integer(1), text("OK")]
-        );
-        let put = |value| Operation::put(Bytes::from_static(value));
-        let request = |(key, operation)| StoreRequest::new(Bytes::from_static(key), operation);
-        let mut expected = [
-            (&b"a"[..], put(b"1")),
-            (b"b", Operation::Get),
-            (b"b", Operation::Look),
-            (b"a", Operation::Get),
-            (b"a", Operation::Look),
-            (b"a", Operation::delete()),
-            (b"a", put(b"2")),
-        ]
-        .map(request)
-        .to_vec();
-        // In an upgraded cluster, the read of the string also finds that there is no record.
-        expected.retain(|it| mode == Legacy || it.operation != Operation::Look);
-        assert_eq!(served.fake.state().submitted, expected);
-    }
-}
-
-#[tokio::test]
-async fn command_that_would_be_seen_out_of_order_waits() {
-    for (mode, reads) in [(Upgraded, 1), (Legacy, 2)] {
-        // How many requests the first command makes, and the second one, which has to wait for it.
-        let pairs: [(&str, usize, &str); 6] = [
-            ("STRLEN a", reads, "SET a 1"),
-            ("EXISTS a", reads, "DEL a"),
-            ("SET a 1", 1, "SADD a m"),
-            ("INCR a", 1, "SADD a m"),
-            ("SADD a m", 1, "SET a 1"),
-            ("SET a 1", 1, "SMEMBERS a"),
-        ];
-        for (first, requests, second) in pairs {
-            // The coordinator checks the type for steps, which it gets in order.
-            if mode == Upgraded && first == "INCR a" {
-                continue;
-            }
-            let served = Served::new(Limits::default()).await;
-            served.fake.state().mode = mode;
-            served.fake.state().holding = true;
-            let bytes = format!("{first}\r\n{second}\r\n");
-            let mut stream = served.raw().await;
-            stream.write_all(bytes.as_bytes()).await.expect("sent");
-            until(|| served.fake.state().request_count() >= requests).await;
-            time::sleep(Duration::from_millis(20)).await;
-            let submitted = served.fake.state().request_count();
-            assert_eq!(submitted, requests, "{second} waits for {first}");
-            let replies = tokio::spawn(async move {
-                stream.shutdown().await.expect("half closed");
-                let mut replies = String::new();
-                stream.read_to_string(&mut replies).await.expect("answered");
-                replies
-            });
-            until(|| {
-                served.fake.release();
-                replies.is_finished()
-            })
-            .await;
-            let replies = replies.await.expect("no panic");
-            assert_eq!(replies.lines().count(), 2, "{first}, {second}: {replies}");
-        }
+        let replies = replies.await.expect("no panic");
+        assert_eq!(replies.lines().count(), 2, "{first}, {second}: {replies}");
     }
 }
 

@@ -1,7 +1,5 @@
 //! A peer that lies: a node of the cluster is replaced by one that sends what it likes.
 
-#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
-
 use bytes::Bytes;
 use crdt::ReplicaId;
 use crdt::causal::{CausalContext, DotRange};
@@ -12,7 +10,7 @@ use redis::Value;
 use replica::api::{PartitionId, incarnation};
 use replica::protocol::{Envelope, Header, Message, NodeMessage};
 use replica::{Lww, NodeId};
-use replicad::node::wire::{SpaceMessage, WireMessage};
+use replicad::node::wire::{KeyspaceMessage, PeerMessage};
 use replicad::transport::{Handler, Transport, TransportOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -112,11 +110,11 @@ impl Liar {
     /// A question of node 1 in a synchronisation of strings: its partition, what travelled beside it, and what it knows.
     fn question(&self) -> Option<(PartitionId, Header, Envelope, CausalContext)> {
         self.said_by(1).iter().find_map(|frame| {
-            let Ok(WireMessage::<Lww>::Space(SpaceMessage::Strings(NodeMessage::Replication {
+            let Ok(PeerMessage::<Lww>::Space(KeyspaceMessage::Strings(NodeMessage::Replication {
                 partition,
                 header,
                 envelope,
-            }))) = WireMessage::decode(frame)
+            }))) = PeerMessage::decode(frame)
             else {
                 return None;
             };
@@ -145,12 +143,12 @@ impl Liar {
             message: Message::Repair { listing },
             ..asked
         };
-        let message = SpaceMessage::Strings(NodeMessage::Replication {
+        let message = KeyspaceMessage::Strings(NodeMessage::Replication {
             partition,
             header,
             envelope,
         });
-        self.say(&WireMessage::<Lww>::Space(message).encode());
+        self.say(&PeerMessage::<Lww>::Space(message).encode());
     }
 
     /// Bytes that are no message.

@@ -1,10 +1,8 @@
 //! A relay in front of a node, which makes the way to it long, or loses messages on it. Not every kernel can delay packets, and
 //! what is lost of them TCP sends again.
 
-#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
-
 use replica::MultiValue;
-use replicad::node::wire::WireMessage;
+use replicad::node::wire::PeerMessage;
 use std::collections::BTreeSet;
 use std::io::{self, BufReader, Read, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -84,8 +82,8 @@ impl Relay {
     }
 
     fn loses(&self, sender: &str, frame: &[u8]) -> bool {
-        let message = || WireMessage::<MultiValue>::decode(&frame[LENGTH_BYTES..]);
-        lock(&self.lost_of).contains(sender) && matches!(message(), Ok(WireMessage::Space(_)))
+        let message = || PeerMessage::<MultiValue>::decode(&frame[LENGTH_BYTES..]);
+        lock(&self.lost_of).contains(sender) && matches!(message(), Ok(PeerMessage::Space(_)))
     }
 
     fn pass(self: &Arc<Self>, from: &TcpStream, to: &TcpStream) {

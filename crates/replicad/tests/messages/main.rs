@@ -1,7 +1,5 @@
 //! What nodes say to each other as bytes of somebody who lies: an error, or a message that harms nobody.
 
-#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
-
 mod layouts;
 mod upgraded;
 
@@ -11,8 +9,8 @@ use proptest::prelude::*;
 use replica::api::RequestId;
 use replica::protocol::{Node, NodeOutput, Now};
 use replica::{Config, Level, Lww, MultiValue, NodeId, Policy};
-use replicad::node::wire::{SpaceMessage, WireMessage};
-use replicad::policies::{StorePolicy, StringPolicy, Types};
+use replicad::node::wire::{KeyspaceMessage, PeerMessage};
+use replicad::policies::{Records, StorePolicy, StringPolicy};
 use replicad::store::{Operation, StoreRequest};
 use std::alloc::System;
 
@@ -107,10 +105,10 @@ fn types() -> Vec<Operation> {
 fn frames<S: StringPolicy>() -> Vec<Bytes> {
     let mut frames = Vec::new();
     run::<S>(&mut nodes(), &strings(), |_, message| {
-        frames.push(WireMessage::<S>::Space(SpaceMessage::Strings(message)).encode());
+        frames.push(PeerMessage::<S>::Space(KeyspaceMessage::Strings(message)).encode());
     });
-    run::<Types>(&mut nodes(), &types(), |_, message| {
-        frames.push(WireMessage::<S>::Space(SpaceMessage::Types(message)).encode());
+    run::<Records>(&mut nodes(), &types(), |_, message| {
+        frames.push(PeerMessage::<S>::Space(KeyspaceMessage::Records(message)).encode());
     });
     frames
 }
@@ -118,13 +116,13 @@ fn frames<S: StringPolicy>() -> Vec<Bytes> {
 /// The nodes that are lied to.
 struct Victims<S: StringPolicy> {
     strings: Vec<Node<S>>,
-    types: Vec<Node<Types>>,
+    types: Vec<Node<Records>>,
 }
 
 impl<S: StringPolicy> Victims<S> {
     fn new() -> Self {
         let mut s = nodes::<S>();
-        let mut t = nodes::<Types>();
+        let mut t = nodes::<Records>();
         run(&mut s, &strings(), |_, _| ());
         run(&mut t, &types(), |_, _| ());
         Self {
@@ -137,15 +135,15 @@ impl<S: StringPolicy> Victims<S> {
     fn take(&mut self, frame: &[u8]) -> bool {
         let from = NodeId(2);
         for i in [0, 2] {
-            let Ok(message) = WireMessage::<S>::decode(frame) else {
+            let Ok(message) = PeerMessage::<S>::decode(frame) else {
                 return false;
             };
             match message {
-                WireMessage::Space(SpaceMessage::Strings(message)) => {
+                PeerMessage::Space(KeyspaceMessage::Strings(message)) => {
                     self.strings[i].handle_message(from, message, at(10_000));
                     let _ready = self.strings[i].take_ready();
                 }
-                WireMessage::Space(SpaceMessage::Types(message)) => {
+                PeerMessage::Space(KeyspaceMessage::Records(message)) => {
                     self.types[i].handle_message(from, message, at(10_000));
                     let _ready = self.types[i].take_ready();
                 }
@@ -217,11 +215,11 @@ fn messages_of_every_kind_go_through_bytes() {
         let frames = frames::<S>();
         assert!(frames.len() > 500, "{} frames", frames.len());
         for frame in frames {
-            let message = WireMessage::<S>::decode(&frame).expect("its own bytes");
+            let message = PeerMessage::<S>::decode(&frame).expect("its own bytes");
             assert_eq!(message.encode(), frame);
             let more = [&frame[..], &[0]].concat();
-            assert!(WireMessage::<S>::decode(&more).is_err(), "a byte too many");
-            assert!(WireMessage::<S>::decode(&frame[..frame.len() - 1]).is_err());
+            assert!(PeerMessage::<S>::decode(&more).is_err(), "a byte too many");
+            assert!(PeerMessage::<S>::decode(&frame[..frame.len() - 1]).is_err());
         }
     }
     check::<Lww>();
@@ -268,7 +266,7 @@ proptest! {
 
 #[test]
 fn reports_of_the_status_page_keep_their_bytes() {
-    type Message = replicad::node::wire::PeerMessage<Lww>;
+    type Message = PeerMessage<Lww>;
     assert_eq!(Message::AskReport(7).encode(), &b"\x04\x07"[..]);
     assert_eq!(
         Message::Report(7, "{}".into()).encode(),

@@ -5,15 +5,16 @@ mod damage;
 mod layouts;
 mod proxy;
 mod silence;
-mod upgrade;
+mod steps;
 
 use bytes::Bytes;
 use cluster::{InProcessCluster, PATIENCE};
 use replica::{Level, NodeId, RequestError};
 use replicad::backend::{AdminError, NodeState};
+use replicad::policies::{RecordReply, RecordStep};
 use replicad::storage::{Standing, SyncPolicy};
 use replicad::store::{
-    ConflictPolicy, Effect, Operation, ScannedPage, Space, StoreAnswer, StoreRequest, StoreSession,
+    ConflictPolicy, Operation, ScannedPage, Space, StoreAnswer, StoreRequest, StoreSession,
 };
 use std::time::{Duration, Instant};
 
@@ -39,13 +40,6 @@ fn values(answer: StoreAnswer) -> Vec<Bytes> {
     match answer {
         StoreAnswer::Values { values, .. } => values,
         other => panic!("not values: {other:?}"),
-    }
-}
-
-fn effect(answer: StoreAnswer) -> Effect {
-    match answer {
-        StoreAnswer::Written { effect, .. } => effect.expect("made by the node asked"),
-        other => panic!("not a write: {other:?}"),
     }
 }
 
@@ -214,11 +208,11 @@ async fn concurrent_increments_through_three_nodes_sum_up_exactly() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_add_wins_over_a_concurrent_removal_and_a_drop_takes_what_it_has_seen() {
     let cluster = InProcessCluster::bootstrapped(|_| ()).await;
-    let added = cluster
-        .ask(1, "s", add(&["x", "y", "x"]))
-        .await
-        .expect("a quorum");
-    assert_eq!(effect(added).added, 2);
+    let added = RecordStep::SetAdd(["x", "y", "x"].map(key).into());
+    assert_eq!(
+        steps::record(&cluster, 1, "s", added).await,
+        RecordReply::Count(2)
+    );
     cluster.until_equal().await;
     // Node 3 is away and removes nothing; what is added again meanwhile stays.
     let seen = cluster
@@ -238,8 +232,9 @@ async fn an_add_wins_over_a_concurrent_removal_and_a_drop_takes_what_it_has_seen
         assert_eq!(members(look), ["x"], "it was added again");
     }
     let count = |by| Operation::Increment { by };
-    let counted = cluster.ask(3, "s", count(4)).await.expect("a quorum");
-    assert_eq!(effect(counted).counter, Some(4));
+    cluster.ask(3, "s", count(4)).await.expect("a quorum");
+    let counted = cluster.ask(3, "s", Operation::Look).await;
+    assert_eq!(counter(counted.expect("a quorum")), Some(4));
     // A drop that has read first takes all of it, wherever it was written.
     let seen = cluster
         .ask(1, "s", Operation::Look)

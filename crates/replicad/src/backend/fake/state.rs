@@ -8,12 +8,12 @@ use replica::{Level, NodeId, Policy as _, RequestError};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::{Answer, ClusterMode, Held, send};
+use super::{Answer, Held, send};
 use crate::backend::Impairment;
 use crate::backpressure::share::Share;
 use crate::model::policies::{RecordCell, Records, StorePolicy as _, TypedWrite};
 use crate::model::store::{
-    Absence, ConflictPolicy, Effect, Kinds, Operation, Record, RecordProbe, Space, StepRequest,
+    Absence, ConflictPolicy, Kinds, Operation, Record, RecordProbe, Space, StepRequest,
     StoreAnswer, StoreRequest,
 };
 
@@ -30,10 +30,10 @@ pub(crate) struct State {
     pub(crate) deadlines: BTreeMap<(Space, Bytes), u64>,
     /// Its clock, which only tests advance.
     pub(crate) unix_ms: u64,
-    /// Whether its cluster is upgraded.
-    pub(crate) mode: ClusterMode,
     /// Every list of steps submitted.
     pub(crate) submitted_steps: Vec<StepRequest>,
+    /// Whether each request or list of steps is a write, in the order of submission.
+    pub(crate) are_writes: Vec<bool>,
     /// The key of every write submitted, including lists of steps.
     pub(crate) written_keys: Vec<Bytes>,
     /// Concurrent values beside those in `values`.
@@ -118,7 +118,6 @@ impl State {
         }
         self.check_failure(&key)?;
         let seen = self.seen.clone();
-        let mut effect = None;
         let mut took_effect = true;
         let mut timestamp = None;
         match operation {
@@ -166,7 +165,7 @@ impl State {
             Operation::Increment { by } if self.sum(&key).checked_add(by).is_none() => {
                 took_effect = false;
             }
-            change => effect = Some(self.change(key, change)).filter(|_| !self.forwards),
+            change => self.change(key, change),
         }
         Ok(StoreAnswer::Written {
             took_effect,
@@ -174,7 +173,6 @@ impl State {
             acknowledged: 2,
             seen,
             stable: Arc::default(),
-            effect,
         })
     }
 
@@ -199,9 +197,7 @@ impl State {
     }
 
     pub(super) fn report_absence(&self, key: &Bytes, probe: Option<&RecordProbe>) {
-        if let Some(probe) =
-            probe.filter(|_| self.mode == ClusterMode::Upgraded && !self.kinds(key).has_record())
-        {
+        if let Some(probe) = probe.filter(|_| !self.kinds(key).has_record()) {
             probe.report(Absence {
                 seen: self.seen.clone(),
                 stable: Arc::default(),
@@ -225,35 +221,25 @@ impl State {
         record.and_then(|record| record.counter).unwrap_or(0)
     }
 
-    fn change(&mut self, key: Bytes, change: Operation) -> Effect {
+    fn change(&mut self, key: Bytes, change: Operation) {
         let mut record = self.records.remove(&key).unwrap_or_default();
-        let mut effect = Effect::default();
         let mut set = record.members.take().unwrap_or_default();
         match change {
             Operation::Increment { by } => record.counter = Some(record.counter.unwrap_or(0) + by),
-            Operation::Add { members } => {
-                effect.added = members
-                    .into_iter()
-                    .filter(|m| set.insert(m.clone()))
-                    .count();
-            }
-            Operation::Remove { members } => {
-                effect.removed = members.iter().filter(|m| set.remove(*m)).count();
-            }
+            Operation::Add { members } => set.extend(members),
+            Operation::Remove { members } => set.retain(|member| !members.contains(member)),
             _ => {
                 record.counter = None;
                 set.clear();
                 self.hashes.remove(&key);
             }
         }
-        effect.counter = record.counter;
         record.members = (!set.is_empty()).then_some(set);
         if record != Typed::default() {
             self.records.insert(key, record);
         } else if !self.hashes.contains_key(&key) {
             self.deadlines.remove(&(Space::Types, key));
         }
-        effect
     }
 
     pub(super) fn kinds(&self, key: &Bytes) -> Kinds {

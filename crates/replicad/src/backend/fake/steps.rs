@@ -8,13 +8,11 @@ use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
 use replica::{Command, Level, Policy, RequestError};
 use std::sync::Arc;
 
-use super::{ClusterMode, State, Typed};
+use super::{State, Typed};
 use crate::backend::Impairment;
 use crate::backpressure::share::Share;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordWrite, Records};
-use crate::model::store::{
-    ConflictPolicy, Executed, NotUpgraded, Space, StepError, StepRequest, Steps,
-};
+use crate::model::store::{ConflictPolicy, Executed, Space, StepError, StepRequest, Steps};
 
 /// One key under the policy `P`, at a fixed time.
 struct Scratch<P: Policy> {
@@ -75,7 +73,6 @@ impl State {
         if space == Space::Strings && self.conflict == ConflictPolicy::Siblings {
             return Err(StepError::Siblings);
         }
-        self.check_upgraded()?;
         if space == Space::Types && request.level == Level::Linearizable {
             return Err(RequestError::WritesHaveNoOrder.into());
         }
@@ -108,15 +105,6 @@ impl State {
             stable: Arc::default(),
             share: Share::default(),
         })
-    }
-
-    pub(super) fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        (self.mode == ClusterMode::Upgraded)
-            .then_some(())
-            .ok_or_else(|| NotUpgraded {
-                old: vec![replica::NodeId(3)],
-                unseen: Vec::new(),
-            })
     }
 
     /// Removes the keys whose deadlines have passed.

@@ -14,8 +14,7 @@ use crate::commands::context_text;
 
 /// The largest piece of a collection that one command or row holds, in the units of [`weight`].
 ///
-/// Version 0.1.0 limits a set to this weight, so its sets are written as one command each. A piece
-/// also stays below the default limits on the arguments of a command and on the size of a row.
+/// A piece stays below the default limits on the arguments of a command and on the size of a row.
 const PIECE_WEIGHT: usize = 1024 * 1024;
 
 /// Counts the data that a format cannot represent.
@@ -204,7 +203,7 @@ impl<W: Write> RowWriter<W> {
             return Ok(());
         };
         if sum == 0 {
-            // In version 0.1.0, adding 0 creates no counter.
+            // Adding 0 creates no counter.
             output.command(&[b"INCR", key])?;
             output.command(&[b"DECR", key])?;
         } else {

@@ -50,7 +50,7 @@ impl Repeats {
         if is_ruled_out && string == Timestamp::default() {
             return Ok(false);
         }
-        let has_steps = asker.is_upgraded && has_string_steps(asker.shared.backend.conflict());
+        let has_steps = has_string_steps(asker.shared.backend.conflict());
         if !has_steps || asker.level == Level::One || !self.try_add() {
             return Ok(false);
         }

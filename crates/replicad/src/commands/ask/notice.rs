@@ -3,7 +3,7 @@
 //! Such a transaction must delete the string first, because a concurrent command may delete
 //! whatever a string hides. Until it has written the record, it keeps a *notice* under another key.
 //! A read that finds neither value tries again while that notice exists. The notice is only a
-//! hint, so its failures are ignored, and older nodes need not know it.
+//! hint, so its failures are ignored.
 
 use bytes::Bytes;
 use replica::api::Floor;

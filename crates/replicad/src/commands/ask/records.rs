@@ -4,14 +4,12 @@ use bytes::Bytes;
 use replica::api::Floor;
 use replica::policies::register::Step;
 
+use super::Asker;
 use super::steps::{Executed, Pending};
-use super::{Asked, Asker};
 use crate::commands::errors::{self, although};
 use crate::model::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
-use crate::model::store::{
-    Operation, RecordProbe, Space, StoreAnswer, StoreRequest, has_string_steps,
-};
+use crate::model::store::{Operation, RecordProbe, Space, StoreRequest, has_string_steps};
 use crate::resp::reply::Reply;
 
 /// How far the clock of a key's coordinator is assumed to be ahead of this node's at most.
@@ -42,8 +40,6 @@ impl Age {
 
 /// A read of a key's record.
 pub(in crate::commands) enum RecordRead {
-    /// A read of the whole record, in a cluster that is not upgraded.
-    Whole(Asked),
     Summary(Pending<RecordResult>),
     /// The read of the key's string reports whether the record must be read at all.
     Probed(RecordProbe),
@@ -57,11 +53,7 @@ impl RecordRead {
 
     /// Starts a read that observes `floor`.
     pub(in crate::commands) fn after(asker: &Asker, key: &Bytes, floor: Floor) -> Self {
-        if asker.is_upgraded {
-            Self::Summary(asker.record_steps(key, vec![RecordStep::Describe], floor))
-        } else {
-            Self::Whole(asker.ask_beside(key, Operation::Look, floor))
-        }
+        Self::Summary(describe(asker, key, floor))
     }
 
     /// Starts a request for the key's string with `ask_string`, together with a read of the record.
@@ -73,7 +65,7 @@ impl RecordRead {
         key: &Bytes,
         ask_string: impl FnOnce(Option<RecordProbe>) -> T,
     ) -> (T, Self) {
-        if asker.is_upgraded && !asker.shared.backend.peek(Space::Types, key) {
+        if !asker.shared.backend.peek(Space::Types, key) {
             let probe = asker.probe(key);
             (ask_string(Some(probe.clone())), Self::Probed(probe))
         } else {
@@ -86,48 +78,26 @@ impl RecordRead {
         matches!(self, Self::Probed(probe) if probe.absence().is_some())
     }
 
-    /// Takes the record from the local replica if the reply to a whole read was dropped. See
-    /// [`Asked::without_repeat`].
-    pub(in crate::commands) fn without_repeat(self) -> Self {
-        match self {
-            Self::Whole(asked) => Self::Whole(asked.without_repeat()),
-            other => other,
-        }
-    }
-
     /// Awaits a summary of the record, and the writes that the read observed.
     pub(in crate::commands) async fn summary(
-        mut self,
+        self,
         asker: &Asker,
         key: &Bytes,
     ) -> Result<(RecordSummary, Floor), Reply> {
-        let mut summary = RecordSummary::default();
-        if let Self::Probed(probe) = &self {
-            if let Some(absence) = probe.absence() {
-                asker.note(Space::Types, key, false, &absence.seen, &absence.stable);
-                return Ok((summary, absence.seen.clone()));
-            }
-            self = Self::start(asker, key);
-        }
-        match self {
-            Self::Summary(pending) => {
-                let Executed { results, seen, .. } = pending.await?;
-                match results[..] {
-                    [Ok(RecordReply::Summary(summary))] => Ok((summary, seen)),
-                    _ => Err(errors::mismatch()),
+        let pending = match self {
+            Self::Summary(pending) => pending,
+            Self::Probed(probe) => {
+                if let Some(absence) = probe.absence() {
+                    asker.note(Space::Types, key, false, &absence.seen, &absence.stable);
+                    return Ok((RecordSummary::default(), absence.seen.clone()));
                 }
+                describe(asker, key, Floor::default())
             }
-            Self::Whole(asked) => {
-                let answer = asked.answer().await?;
-                if let StoreAnswer::Record { record, .. } = &answer {
-                    summary.kinds = record.contents().into();
-                    summary.counter = record.counter;
-                } else {
-                    summary.kinds = asker.shared.backend.kinds(key);
-                }
-                Ok((summary, answer.seen().clone()))
-            }
-            Self::Probed(_) => Err(errors::mismatch()),
+        };
+        let Executed { results, seen, .. } = pending.await?;
+        match results[..] {
+            [Ok(RecordReply::Summary(summary))] => Ok((summary, seen)),
+            _ => Err(errors::mismatch()),
         }
     }
 
@@ -146,6 +116,10 @@ impl RecordRead {
         }
         Ok(())
     }
+}
+
+fn describe(asker: &Asker, key: &Bytes, floor: Floor) -> Pending<RecordResult> {
+    asker.record_steps(key, vec![RecordStep::Describe], floor)
 }
 
 /// Deletes the record that a string hides, so that it cannot reappear when the string goes. `seen`
@@ -185,7 +159,7 @@ pub(in crate::commands) async fn remove_hidden(
 }
 
 async fn has_string(asker: &Asker, key: &Bytes) -> Result<bool, Reply> {
-    if asker.is_upgraded && has_string_steps(asker.shared.backend.conflict()) {
+    if has_string_steps(asker.shared.backend.conflict()) {
         let found = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
         return Ok(found.await?.results.iter().any(|exists| exists.applied));
     }

@@ -6,7 +6,7 @@ use replica::api::Floor;
 use replica::policies::register::{Condition, DeadlineCondition, Expiry, Step, StepResult};
 
 use super::route::{Round, Router, Rules, of_string};
-use super::{Op, OpResult, Outcome, plain};
+use super::{Op, OpResult, Outcome, stepless};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
 use crate::commands::ask::absence::Repeats;
@@ -354,7 +354,7 @@ impl KeyRun {
         self.asker.has_read = true;
         let is_immediate = round.strings.is_empty() && round.op_count() == self.ops.len();
         // The surveys of operations for records can overlap the connection's earlier writes.
-        let is_current = self.asker.is_upgraded && !self.ops.iter().all(Op::is_for_record);
+        let is_current = !self.ops.iter().all(Op::is_for_record);
         let (strings, records) = match round.known_results(record).filter(|_| is_current) {
             Some(records) => (Vec::new(), records),
             None => self.execute(&round, entry, is_immediate).await?,
@@ -430,7 +430,7 @@ impl KeyRun {
         if self.rules.has_string_steps() || steps.is_empty() {
             self.asker.string_steps(&self.key, steps, floor, probe)
         } else {
-            plain::string_steps(&self.asker, &self.key, steps)
+            stepless::string_steps(&self.asker, &self.key, steps)
         }
     }
 

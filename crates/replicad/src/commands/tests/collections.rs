@@ -1,4 +1,4 @@
-//! Hashes and sets in an upgraded cluster.
+//! Hashes and sets.
 
 use super::script::on_both_kinds_of_node;
 use super::*;

@@ -44,9 +44,6 @@ fn last(c: &Connection) -> StoreRequest {
 
 /// Returns the floor of the latest read of a set.
 fn last_record_floor(c: &Connection) -> Floor {
-    if !c.node.is_upgraded() {
-        return last(c).floor;
-    }
     let state = c.node.state();
     state.submitted_steps.last().expect("steps").floor.clone()
 }
@@ -171,102 +168,96 @@ fn a_context_is_what_a_read_of_its_key_has_answered() {
 
 #[test]
 fn a_level_is_chosen_for_the_connection_or_a_command() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
-        c.run("GET k");
-        assert_eq!(last(&c).level, Level::Quorum);
-        c.expect("R.LEVEL one", &Reply::OK);
-        for line in [
-            "GET k", "SET k v", "DEL k", "INCR n", "SADD s a", "SREM s a", "SCARD s", "TYPE k",
-        ] {
-            c.forget_requests();
-            c.run(line);
-            let state = c.node.state();
-            let steps = state.submitted_steps.iter().map(|r| r.level);
-            let mut levels = state.submitted.iter().map(|r| r.level).chain(steps);
-            assert!(levels.all(|level| level == Level::One), "{line}");
-        }
-        c.run("R.GET k LEVEL LINEARIZABLE TIMEOUT 250");
-        assert_eq!(
-            (last(&c).level, last(&c).timeout_ms),
-            (Level::Linearizable, Some(250))
-        );
-        c.run("R.PUT k v LEVEL ALL");
-        assert_eq!(last(&c).level, Level::All);
-        c.run("R.DEL k");
-        assert_eq!(last(&c).level, Level::One);
-        assert_eq!(
-            c.error("R.LEVEL TWO"),
-            "ERR unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE"
-        );
-        c.expect("RESET", &Reply::Simple("RESET"));
-        c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
+    let mut c = Connection::new();
+    c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
+    c.run("GET k");
+    assert_eq!(last(&c).level, Level::Quorum);
+    c.expect("R.LEVEL one", &Reply::OK);
+    for line in [
+        "GET k", "SET k v", "DEL k", "INCR n", "SADD s a", "SREM s a", "SCARD s", "TYPE k",
+    ] {
+        c.forget_requests();
+        c.run(line);
+        let state = c.node.state();
+        let steps = state.submitted_steps.iter().map(|r| r.level);
+        let mut levels = state.submitted.iter().map(|r| r.level).chain(steps);
+        assert!(levels.all(|level| level == Level::One), "{line}");
     }
+    c.run("R.GET k LEVEL LINEARIZABLE TIMEOUT 250");
+    assert_eq!(
+        (last(&c).level, last(&c).timeout_ms),
+        (Level::Linearizable, Some(250))
+    );
+    c.run("R.PUT k v LEVEL ALL");
+    assert_eq!(last(&c).level, Level::All);
+    c.run("R.DEL k");
+    assert_eq!(last(&c).level, Level::One);
+    assert_eq!(
+        c.error("R.LEVEL TWO"),
+        "ERR unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE"
+    );
+    c.expect("RESET", &Reply::Simple("RESET"));
+    c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
 }
 
 #[test]
 fn a_session_asks_for_what_it_has_seen() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        c.expect("R.SESSION", &Reply::Simple("OFF"));
-        c.node.state().seen = seen(3);
-        c.run("SET k v");
-        // The read of an absent key would end with a request for its string.
-        c.run("SADD k2 m");
-        c.expect("R.SESSION ON", &Reply::OK);
-        c.run("GET k");
-        assert!(last(&c).floor.is_bottom(), "a session begins with nothing");
-        c.run("SET k v");
-        c.node.state().seen = seen(5);
-        c.run("GET k");
-        assert_eq!(last(&c).floor.context, seen(3).context);
-        c.run("GET k");
-        assert!(last(&c).floor.context.includes(&seen(5).context));
-        c.run("R.GET k");
-        assert!(last(&c).floor.context.includes(&seen(5).context));
-        c.run("SCARD k2");
-        assert!(
-            last_record_floor(&c).context.is_empty(),
-            "spaces do not share events"
-        );
-        c.expect("R.SESSION OFF", &Reply::OK);
-        c.run("GET k");
-        assert!(last(&c).floor.is_bottom());
-    }
+    let mut c = Connection::new();
+    c.expect("R.SESSION", &Reply::Simple("OFF"));
+    c.node.state().seen = seen(3);
+    c.run("SET k v");
+    // The read of an absent key would end with a request for its string.
+    c.run("SADD k2 m");
+    c.expect("R.SESSION ON", &Reply::OK);
+    c.run("GET k");
+    assert!(last(&c).floor.is_bottom(), "a session begins with nothing");
+    c.run("SET k v");
+    c.node.state().seen = seen(5);
+    c.run("GET k");
+    assert_eq!(last(&c).floor.context, seen(3).context);
+    c.run("GET k");
+    assert!(last(&c).floor.context.includes(&seen(5).context));
+    c.run("R.GET k");
+    assert!(last(&c).floor.context.includes(&seen(5).context));
+    c.run("SCARD k2");
+    assert!(
+        last_record_floor(&c).context.is_empty(),
+        "spaces do not share events"
+    );
+    c.expect("R.SESSION OFF", &Reply::OK);
+    c.run("GET k");
+    assert!(last(&c).floor.is_bottom());
 }
 
 #[test]
 fn a_token_carries_a_session_to_another_connection() {
-    for mode in [Upgraded, Legacy] {
-        let mut first = Connection::in_mode(mode);
-        assert_eq!(
-            first.error("R.SESSION TOKEN"),
-            "ERR this connection has no session; start one with R.SESSION ON"
-        );
-        first.run("R.SESSION ON");
-        first.node.state().seen = seen(9);
-        first.run("SET k v");
-        first.run("SADD s a");
-        let Reply::Bulk(token) = first.run("R.SESSION TOKEN") else {
-            panic!("a token")
-        };
-        let token = String::from_utf8(token.to_vec()).expect("text");
-        let mut second = Connection::in_mode(mode);
-        second.expect(&format!("R.SESSION TOKEN {token}"), &Reply::OK);
-        second.expect("R.SESSION", &Reply::Simple("ON"));
-        second.run("GET k");
-        assert_eq!(last(&second).floor.context, seen(9).context);
-        second.run("SMEMBERS s");
-        assert_eq!(last_record_floor(&second).context, seen(9).context);
-        for line in [
-            "R.SESSION TOKEN nonsense",
-            "R.SESSION TOKEN a.b",
-            "R.SESSION x",
-            "R.SESSION ON x",
-        ] {
-            assert!(second.error(line).starts_with("ERR "), "{line}");
-        }
+    let mut first = Connection::new();
+    assert_eq!(
+        first.error("R.SESSION TOKEN"),
+        "ERR this connection has no session; start one with R.SESSION ON"
+    );
+    first.run("R.SESSION ON");
+    first.node.state().seen = seen(9);
+    first.run("SET k v");
+    first.run("SADD s a");
+    let Reply::Bulk(token) = first.run("R.SESSION TOKEN") else {
+        panic!("a token")
+    };
+    let token = String::from_utf8(token.to_vec()).expect("text");
+    let mut second = Connection::new();
+    second.expect(&format!("R.SESSION TOKEN {token}"), &Reply::OK);
+    second.expect("R.SESSION", &Reply::Simple("ON"));
+    second.run("GET k");
+    assert_eq!(last(&second).floor.context, seen(9).context);
+    second.run("SMEMBERS s");
+    assert_eq!(last_record_floor(&second).context, seen(9).context);
+    for line in [
+        "R.SESSION TOKEN nonsense",
+        "R.SESSION TOKEN a.b",
+        "R.SESSION x",
+        "R.SESSION ON x",
+    ] {
+        assert!(second.error(line).starts_with("ERR "), "{line}");
     }
 }
 

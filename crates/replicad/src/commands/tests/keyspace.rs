@@ -1,4 +1,4 @@
-//! KEYS, FLUSHDB and SCAN in an upgraded cluster.
+//! KEYS, FLUSHDB and SCAN.
 
 use super::*;
 use crate::commands::keyspace::MAX_LISTED_KEYS;
@@ -62,9 +62,7 @@ fn flush_and_keys_are_refused_where_they_are_forbidden_or_would_be_incomplete() 
     c.node.state().conflict = ConflictPolicy::Hybrid;
     c.node.state().forwards = true;
     c.script(
-        "FLUSHDB => -ERR this node stores only some keys
-         KEYS * => -ERR this node stores only some keys; SCAN 0 => ['0' ['k']]
-         SCAN 0 LOCAL => ['0' ['k']]; GET k => 'v'
+        "KEYS * => ['k']; SCAN 0 => ['0' ['k']]; SCAN 0 LOCAL => ['0' ['k']]; GET k => 'v'
          SELECT 1 => -ERR; FLUSHDB => -ERR this connection selected a database",
     );
 }

@@ -4,13 +4,14 @@ use super::*;
 use crate::backend::Impairment;
 
 #[test]
-fn before_the_upgrade_no_command_of_a_transaction_runs_however_the_transaction_ends() {
+fn after_a_refused_watch_no_command_of_a_transaction_runs_however_the_transaction_ends() {
     for end in ["EXEC", "DISCARD", "RESET"] {
-        let mut c = Connection::in_mode(Legacy);
+        let mut c = Connection::new();
+        c.error("WATCH k");
         c.expect("MULTI", &Reply::OK);
         for line in ["DECRBY n 10", "SET k v", "GET k", "R.LEVEL ONE", "MULTI"] {
             let error = c.error(line);
-            assert!(error.starts_with("ERR MULTI is not supported"), "{error}");
+            assert!(error.starts_with("ERR WATCH is not supported"), "{error}");
         }
         match c.run(end) {
             Reply::Error(error) => assert!(end == "EXEC" && error.starts_with("EXECABORT ")),
@@ -68,33 +69,4 @@ fn ping_fails_on_a_node_that_has_failed_or_rejects_writes() {
     c.node.state().failed.push(NodeId(1));
     assert!(c.error("PING").starts_with("NODEFAILED "));
     c.expect("ECHO alive", &Reply::text("alive"));
-}
-
-#[test]
-fn commands_with_steps_name_the_old_node_until_the_cluster_is_upgraded() {
-    let mut c = Connection::in_mode(Legacy);
-    assert_eq!(
-        c.error("set a 1 ex 10"),
-        "ERR SET EX is not supported yet: this command needs every node to run a version \
-         later than 0.1.0; node 3 must be upgraded"
-    );
-    let lines = [
-        "HSET h f 1",
-        "TTL k",
-        "SET k v NX",
-        "SSCAN s 0",
-        "KEYS *",
-        "FLUSHDB",
-    ];
-    for line in lines {
-        let error = c.error(line);
-        assert!(error.ends_with("node 3 must be upgraded"), "{error}");
-    }
-    c.script("SADD s a => 1; INCR n => 1; SET t 1 => OK; INCR t => -WRONGTYPE");
-    assert!(c.node.state().submitted_steps.is_empty());
-    c.node.state().mode = Upgraded;
-    c.script("SADD s a b => 1; INCR n => 2; INCR t => 2");
-    for line in lines {
-        assert!(!matches!(c.run(line), Reply::Error(_)), "{line}");
-    }
 }

@@ -18,7 +18,7 @@ const RETRIED: [&str; 9] = [
     "ERR max number of clients reached",
 ];
 
-/// Every write command, with a key that does not exist yet or, for `SREM` and `DEL`, a set.
+/// The basic write commands, with a key that does not exist yet or, for `SREM` and `DEL`, a set.
 const WRITES: [&str; 13] = [
     "SET k v",
     "MSET k v l v",
@@ -35,8 +35,8 @@ const WRITES: [&str; 13] = [
     "R.DEL k",
 ];
 
-/// Writes that need an upgraded cluster. `t` is a string, `n` a counter and `h` a hash.
-const UPGRADED_WRITES: [&str; 24] = [
+/// Further writes, most of which run as steps. `t` is a string, `n` a counter and `h` a hash.
+const STEP_WRITES: [&str; 24] = [
     "SET t v NX GET",
     "SET s v EX 10",
     "SET n v XX",
@@ -96,7 +96,6 @@ fn node_errors(may_take_effect: bool) -> Vec<(RequestError, &'static str)> {
         (E::KeyTooLarge { size, limit }, "ERR"),
         (E::ValueTooLarge { size, limit }, "ERR"),
         (E::Preempted, "TRYAGAIN"),
-        (E::NotUpgraded, "ERR"),
         (E::AtomicNotOffered, "ERR"),
         (E::OperationsForgotten, "ERR"),
         (E::TimestampNeeded, "ERR"),
@@ -116,28 +115,29 @@ fn with_context(line: &str) -> String {
     line.replace("CONTEXT", &format!("CONTEXT {context}"))
 }
 
-/// Runs a command whose request number `failing` fails. Returns the reply and the requests.
+/// Runs a command whose request number `failing` fails. Returns the reply, and whether each request
+/// is a write.
 fn run_failing(
     line: &str,
     forwards: bool,
     (failing, error): (usize, &RequestError),
-) -> (Reply, Vec<StoreRequest>) {
-    let mut c = Connection::in_mode(Legacy);
+) -> (Reply, Vec<bool>) {
+    let mut c = Connection::new();
     c.run("SADD s a");
+    c.forget_requests();
     let mut state = c.node.state();
-    state.submitted.clear();
     state.forwards = forwards;
     state.failing = Some((failing, error.clone()));
     drop(state);
     let reply = c.run(&with_context(line));
-    let requests = c.node.state().submitted.clone();
+    let requests = c.node.state().are_writes.clone();
     (reply, requests)
 }
 
 #[test]
-fn before_the_upgrade_a_failed_command_replies_uncertain_exactly_if_it_may_have_changed_data() {
+fn a_failed_command_replies_uncertain_exactly_if_it_may_have_changed_data() {
     let writes = table::all().filter(|spec| spec.is_write());
-    let tested = WRITES.iter().chain(&UPGRADED_WRITES);
+    let tested = WRITES.iter().chain(&STEP_WRITES);
     let tested = tested.map(|line| line.split(' ').next().expect("a name"));
     let writes: BTreeSet<_> = writes.map(|spec| spec.name).collect();
     assert_eq!(writes, tested.collect());
@@ -153,10 +153,18 @@ fn before_the_upgrade_a_failed_command_replies_uncertain_exactly_if_it_may_have_
                     assert!(failing > 0, "{line} makes no request: {reply:?}");
                     break;
                 }
-                let may_have_changed = requests.iter().enumerate().any(|(number, request)| {
-                    request.operation.is_write() && (number != failing || error.may_take_effect())
+                let may_have_changed = requests.iter().enumerate().any(|(number, is_write)| {
+                    *is_write && (number != failing || error.may_take_effect())
                 });
                 let expected = if may_have_changed { "UNCERTAIN" } else { code };
+                // Steps report a set that is too large as `ERR`, because sets have no siblings.
+                let is_large_set =
+                    matches!(&reply, Reply::Error(e) if e.starts_with("ERR the set or hash"));
+                let expected = if expected == "SIBLINGS" && is_large_set {
+                    "ERR"
+                } else {
+                    expected
+                };
                 assert!(
                     matches!(&reply, Reply::Error(e) if e.starts_with(&format!("{expected} "))),
                     "{line}, request {failing}, {error:?}: {reply:?}"
@@ -168,7 +176,7 @@ fn before_the_upgrade_a_failed_command_replies_uncertain_exactly_if_it_may_have_
     }
 }
 
-/// Returns a connection to an upgraded node with a key of each type.
+/// Returns a connection to a node with a key of each type.
 fn with_each_type() -> Connection {
     let mut c = Connection::new();
     c.script("SADD s a => 1; SET t 1 EX 100 => OK; INCR n => 1; HSET h f v => 1");
@@ -185,11 +193,8 @@ fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
         let records = (state.records.clone(), state.hashes.clone());
         (state.values.clone(), records, state.deadlines.clone())
     };
-    let lines = WRITES.iter().chain(&UPGRADED_WRITES);
+    let lines = WRITES.iter().chain(&STEP_WRITES);
     for (line, forwards) in lines.flat_map(|line| [(line, false), (line, true)]) {
-        if forwards && line.starts_with("FLUSH") {
-            continue;
-        }
         let mut uncertain_outcomes = 0;
         for error in [
             RequestError::Overloaded { pending, limit },
@@ -231,17 +236,15 @@ fn an_unknown_outcome_of_a_later_key_makes_the_whole_command_uncertain() {
 
 #[test]
 fn a_write_is_uncertain_if_the_node_stops_before_replying() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        // At level `One`, the first request is the write.
-        c.run("R.LEVEL ONE");
-        c.node.state().holding = true;
-        let Started::Waiting(mut reply) = c.start("INCR n") else {
-            panic!("a write waits")
-        };
-        c.node.state().held.clear();
-        assert!(matches!(ready(&mut reply), Reply::Error(e) if e.starts_with("UNCERTAIN ")));
-    }
+    let mut c = Connection::new();
+    // At level `One`, the first request is the write.
+    c.run("R.LEVEL ONE");
+    c.node.state().holding = true;
+    let Started::Waiting(mut reply) = c.start("INCR n") else {
+        panic!("a write waits")
+    };
+    c.node.state().held.clear();
+    assert!(matches!(ready(&mut reply), Reply::Error(e) if e.starts_with("UNCERTAIN ")));
 }
 
 #[test]

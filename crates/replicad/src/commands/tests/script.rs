@@ -96,6 +96,7 @@ impl Connection {
         let mut state = self.node.state();
         state.submitted.clear();
         state.submitted_steps.clear();
+        state.are_writes.clear();
     }
 
     pub(super) fn request_count(&self) -> usize {
@@ -112,8 +113,8 @@ pub(super) fn on_both_kinds_of_node(script: &str) {
     }
 }
 
-/// Connects to both kinds of real node, and to a fake node whose cluster is not upgraded.
-pub(super) fn real_and_legacy() -> [Connection<dyn Backend>; 3] {
+/// Connects to both kinds of real node, and to the fake node.
+pub(super) fn real_and_fake() -> [Connection<dyn Backend>; 3] {
     fn erased<B: Backend>(c: Connection<B>) -> Connection<dyn Backend> {
         Connection {
             node: c.node,
@@ -123,6 +124,6 @@ pub(super) fn real_and_legacy() -> [Connection<dyn Backend>; 3] {
     [
         erased(Real::replica()),
         erased(Real::forwarder()),
-        erased(Connection::in_mode(Legacy)),
+        erased(Connection::new()),
     ]
 }

@@ -1,4 +1,4 @@
-//! MULTI, EXEC and DISCARD in an upgraded cluster.
+//! MULTI, EXEC and DISCARD.
 
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -26,7 +26,7 @@ fn seen() -> Floor {
 
 #[test]
 fn counters_count() {
-    for mut c in real_and_legacy() {
+    for mut c in real_and_fake() {
         c.expect("INCR n", &Reply::Integer(1));
         c.expect("INCRBY n 41", &Reply::Integer(42));
         c.expect("DECR n", &Reply::Integer(41));
@@ -51,40 +51,38 @@ fn counters_count() {
 
 #[test]
 fn invalid_increment_is_refused() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        for word in [
-            "x",
-            "",
-            "1.5",
-            "+1",
-            "01",
-            " 1",
-            "9223372036854775808",
-            "-0",
-        ] {
-            let error = c.error(&format!("INCRBY n {word}"));
-            assert_eq!(
-                error,
-                if word.starts_with(' ') {
-                    // The test splits at spaces: one word too many.
-                    "ERR wrong number of arguments for 'incrby' command"
-                } else {
-                    "ERR value is not an integer or out of range"
-                }
-            );
-        }
+    let mut c = Connection::new();
+    for word in [
+        "x",
+        "",
+        "1.5",
+        "+1",
+        "01",
+        " 1",
+        "9223372036854775808",
+        "-0",
+    ] {
+        let error = c.error(&format!("INCRBY n {word}"));
         assert_eq!(
-            c.error("DECRBY n -9223372036854775808"),
-            "ERR decrement would overflow"
+            error,
+            if word.starts_with(' ') {
+                // The test splits at spaces: one word too many.
+                "ERR wrong number of arguments for 'incrby' command"
+            } else {
+                "ERR value is not an integer or out of range"
+            }
         );
-        assert_eq!(c.request_count(), 0);
     }
+    assert_eq!(
+        c.error("DECRBY n -9223372036854775808"),
+        "ERR decrement would overflow"
+    );
+    assert_eq!(c.request_count(), 0);
 }
 
 #[test]
 fn sets_have_members() {
-    for mut c in real_and_legacy() {
+    for mut c in real_and_fake() {
         c.expect("SMEMBERS s", &Reply::Set(vec![]));
         c.expect("SADD s b a b", &Reply::Integer(2));
         c.expect("SADD s a c", &Reply::Integer(1));
@@ -105,13 +103,9 @@ fn sets_have_members() {
 
 #[test]
 fn a_key_of_another_type_is_refused_with_what_it_is() {
-    for mut c in real_and_legacy() {
+    for mut c in real_and_fake() {
         for line in ["SET v 1", "INCR n", "SADD s a"] {
             c.run(line);
-        }
-        if !c.node.is_upgraded() {
-            let what = "a string; only keys created by INCR, DECR, INCRBY or DECRBY are counters";
-            assert_eq!(c.error("INCR v"), format!("{WRONG}{what}"));
         }
         for (line, what) in [
             ("INCR s", "a set"),
@@ -135,50 +129,35 @@ fn a_key_of_another_type_is_refused_with_what_it_is() {
 
 #[test]
 fn a_string_replaces_what_the_node_shows_of_another_type() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        c.run("SADD s a");
-        c.run("INCR n");
-        c.expect("SET s v", &Reply::OK);
-        c.expect("MSET n v m v", &Reply::OK);
-        assert!(c.node.state().records.is_empty());
-        c.expect("MGET s n m", &texts(&["v", "v", "v"]));
-    }
+    let mut c = Connection::new();
+    c.run("SADD s a");
+    c.run("INCR n");
+    c.expect("SET s v", &Reply::OK);
+    c.expect("MSET n v m v", &Reply::OK);
+    assert!(c.node.state().records.is_empty());
+    c.expect("MGET s n m", &texts(&["v", "v", "v"]));
 }
 
 #[test]
 fn a_key_in_both_spaces_is_a_string_and_counts_once() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        c.run("INCR k");
-        c.put("k", "v");
-        c.expect("GET k", &Reply::text("v"));
-        c.expect("TYPE k", &Reply::Simple("string"));
-        c.expect("EXISTS k", &Reply::Integer(1));
-        c.expect("UNLINK k", &Reply::Integer(1));
-        c.expect("TOUCH k", &Reply::Integer(0));
-    }
+    let mut c = Connection::new();
+    c.run("INCR k");
+    c.put("k", "v");
+    c.expect("GET k", &Reply::text("v"));
+    c.expect("TYPE k", &Reply::Simple("string"));
+    c.expect("EXISTS k", &Reply::Integer(1));
+    c.expect("UNLINK k", &Reply::Integer(1));
+    c.expect("TOUCH k", &Reply::Integer(0));
 }
 
 #[test]
-fn before_the_upgrade_a_removal_is_made_on_what_the_read_has_seen() {
-    for (line, change) in [
-        ("DEL s", Operation::Drop),
-        (
-            "SREM s a",
-            Operation::Remove {
-                members: vec!["a".into()],
-            },
-        ),
-    ] {
-        let mut c = Connection::in_mode(Legacy);
-        c.run("SADD s a");
-        c.node.state().seen = seen();
-        c.expect(line, &Reply::Integer(1));
-        let state = c.node.state();
-        let last = state.submitted.last().expect("a removal");
-        assert_eq!((&last.operation, &last.floor), (&change, &seen()), "{line}");
-    }
+fn members_are_removed_as_far_as_the_read_has_seen() {
+    let mut c = Connection::new();
+    c.node.state().seen = seen();
+    c.expect("SREM s a", &Reply::Integer(0));
+    let last = c.node.state().submitted_steps.pop().expect("a removal");
+    assert!(last.steps.is_write());
+    assert_eq!(last.floor, seen());
 }
 
 #[test]
@@ -200,8 +179,8 @@ fn siblings_are_deleted_as_far_as_the_read_has_seen() {
 }
 
 #[test]
-fn before_the_upgrade_a_node_that_forwards_asks_again_for_the_sum() {
-    let mut c = Connection::in_mode(Legacy);
+fn a_node_that_forwards_reports_the_effect_of_a_write() {
+    let mut c = Connection::new();
     c.node.state().forwards = true;
     c.expect("INCR n", &Reply::Integer(1));
     c.expect("SADD s a b a", &Reply::Integer(2));
@@ -210,18 +189,14 @@ fn before_the_upgrade_a_node_that_forwards_asks_again_for_the_sum() {
 }
 
 #[test]
-fn before_the_upgrade_a_node_that_forwards_asks_an_owner_what_the_key_holds() {
-    let mut c = Connection::in_mode(Legacy);
+fn a_node_that_forwards_asks_an_owner_what_the_key_holds() {
+    let mut c = Connection::new();
     for line in ["SET v 1", "INCR n", "SADD s a", "SADD t a"] {
         c.run(line);
     }
     c.node.state().forwards = true;
-    let submitted = c.node.state().submitted.len();
+    let records = c.node.state().records.clone();
     for (line, what) in [
-        (
-            "INCR v",
-            "a string; only keys created by INCR, DECR, INCRBY or DECRBY are counters",
-        ),
         ("INCR s", "a set"),
         ("SADD v a", "a string"),
         ("SADD n a", "a counter"),
@@ -232,8 +207,7 @@ fn before_the_upgrade_a_node_that_forwards_asks_an_owner_what_the_key_holds() {
     ] {
         assert_eq!(c.error(line), format!("{WRONG}{what}"), "{line}");
     }
-    let is_write = |request: &StoreRequest| request.operation.is_write();
-    assert!(!c.node.state().submitted[submitted..].iter().any(is_write));
+    assert_eq!(c.node.state().records, records);
     c.expect("SET s v", &Reply::OK);
     c.expect("MSET t v new v", &Reply::OK);
     let state = c.node.state();
@@ -241,130 +215,91 @@ fn before_the_upgrade_a_node_that_forwards_asks_an_owner_what_the_key_holds() {
 }
 
 #[test]
-fn before_the_upgrade_a_value_that_was_written_is_said_to_be_though_the_owner_could_not_be_asked() {
-    let mut c = Connection::in_mode(Legacy);
+fn a_value_that_was_written_is_said_to_be_though_the_owner_could_not_be_asked() {
+    let mut c = Connection::new();
+    c.run("INCR k");
+    c.forget_requests();
     c.node.state().forwards = true;
-    c.node.state().holding = true;
-    let Started::Waiting(mut reply) = c.start("SET k v") else {
-        panic!("there is nothing to wait for")
-    };
     let pending = 1;
     let limit = 1;
-    c.node.state().held[1].1 = Err(RequestError::Overloaded { pending, limit });
-    while c.node.release() {}
-    let reply = poll(&mut reply);
-    assert!(
-        matches!(&reply, Some(Reply::Error(why)) if why.contains("the value was written")),
-        "{reply:?}"
-    );
-}
-
-#[test]
-fn before_the_upgrade_an_increment_that_was_made_is_said_to_be_though_its_sum_could_not_be_read() {
-    let mut c = Connection::in_mode(Legacy);
-    c.node.state().forwards = true;
-    let Started::Held(mut checked) = c.start("INCR n") else {
-        panic!("an owner is asked what the key holds")
-    };
-    let Some(Started::Waiting(mut reply)) = poll(&mut checked) else {
-        panic!("the increment is made")
-    };
-    c.node.state().holding = true;
-    assert_eq!(poll(&mut reply), None);
-    let level = c.node.state().submitted.last().map(|look| look.level);
-    assert_eq!(level, Some(Level::One), "it takes no quorum");
-    let pending = 1;
-    let limit = 1;
-    c.node.state().held[0].1 = Err(RequestError::Overloaded { pending, limit });
-    assert!(c.node.release());
-    let reply = poll(&mut reply);
-    assert!(
-        matches!(&reply, Some(Reply::Error(why)) if why.contains("the increment was applied")),
-        "{reply:?}"
-    );
+    c.node.state().failing = Some((1, RequestError::Overloaded { pending, limit }));
+    let error = c.error("SET k v");
+    assert!(error.contains("the value was written"), "{error}");
 }
 
 #[test]
 fn a_node_that_forwards_lets_no_command_overtake_another_of_the_same_key() {
-    for (mode, requests) in [(Upgraded, 1), (Legacy, 2)] {
-        let mut c = Connection::in_mode(mode);
-        c.node.state().forwards = true;
-        c.node.state().holding = true;
-        let Started::Waiting(mut first) = c.start("SET k v") else {
-            panic!("there is nothing to wait for")
-        };
-        let Started::Waiting(mut other) = c.start("SET other v") else {
-            panic!("it may overtake the first")
-        };
-        let Started::Resumed(mut behind) = c.start("GET k") else {
-            panic!("it may not overtake the first")
-        };
-        assert!(poll(&mut behind).is_none());
-        // Before the upgrade, a second request asks a replica what each write replaces.
-        assert_eq!(c.request_count(), 2 * requests);
-        let mut resume = None;
-        for reply in [&mut first, &mut other] {
-            assert!(poll(reply).is_none());
-            assert!((0..requests).all(|_| c.node.release()));
-            assert_eq!(poll(reply), Some(Reply::OK));
-            resume
-                .get_or_insert_with(|| poll(&mut behind).expect("it waits for its own key alone"));
-        }
-        let resume = resume.expect("it may go on");
-        let Started::Waiting(mut read) = resume(&mut c.session) else {
-            panic!("it asks now")
-        };
+    let mut c = Connection::new();
+    c.node.state().forwards = true;
+    c.node.state().holding = true;
+    let Started::Waiting(mut first) = c.start("SET k v") else {
+        panic!("there is nothing to wait for")
+    };
+    let Started::Waiting(mut other) = c.start("SET other v") else {
+        panic!("it may overtake the first")
+    };
+    let Started::Resumed(mut behind) = c.start("GET k") else {
+        panic!("it may not overtake the first")
+    };
+    assert!(poll(&mut behind).is_none());
+    assert_eq!(c.request_count(), 2);
+    let mut resume = None;
+    for reply in [&mut first, &mut other] {
+        assert!(poll(reply).is_none());
         assert!(c.node.release());
-        assert_eq!(poll(&mut read), Some(Reply::Bulk("v".into())));
+        assert_eq!(poll(reply), Some(Reply::OK));
+        resume.get_or_insert_with(|| poll(&mut behind).expect("it waits for its own key alone"));
     }
+    let resume = resume.expect("it may go on");
+    let Started::Waiting(mut read) = resume(&mut c.session) else {
+        panic!("it asks now")
+    };
+    assert!(c.node.release());
+    assert_eq!(poll(&mut read), Some(Reply::Bulk("v".into())));
 }
 
 #[test]
 fn within_a_session_a_node_that_forwards_does_one_command_at_a_time() {
-    for (mode, requests) in [(Upgraded, 1), (Legacy, 2)] {
-        let mut c = Connection::in_mode(mode);
-        c.node.state().forwards = true;
-        c.expect("R.SESSION ON", &Reply::OK);
-        c.node.state().holding = true;
-        let Started::Held(mut held) = c.start("SET k v") else {
-            panic!("the next command may overtake it")
-        };
-        assert!(poll(&mut held).is_none());
-        assert!((0..requests).all(|_| c.node.release()));
-        assert!(matches!(
-            poll(&mut held),
-            Some(Started::Ready(Reply::Simple("OK")))
-        ));
-    }
+    let mut c = Connection::new();
+    c.node.state().forwards = true;
+    c.expect("R.SESSION ON", &Reply::OK);
+    c.node.state().holding = true;
+    let Started::Held(mut held) = c.start("SET k v") else {
+        panic!("the next command may overtake it")
+    };
+    assert!(poll(&mut held).is_none());
+    assert!(c.node.release());
+    assert!(matches!(
+        poll(&mut held),
+        Some(Started::Ready(Reply::Simple("OK")))
+    ));
 }
 
 #[test]
 fn a_string_that_another_node_deleted_does_not_hide_a_counter() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        c.put("k", "old");
-        c.node.state().holding = true;
-        let Started::Waiting(mut reply) = c.start("GET k") else {
-            panic!("a read waits")
+    let mut c = Connection::new();
+    c.put("k", "old");
+    c.node.state().holding = true;
+    let Started::Waiting(mut reply) = c.start("GET k") else {
+        panic!("a read waits")
+    };
+    {
+        let mut state = c.node.state();
+        let record = Typed {
+            counter: Some(7),
+            members: None,
         };
-        {
-            let mut state = c.node.state();
-            let record = Typed {
-                counter: Some(7),
-                members: None,
-            };
-            state.records.insert("k".into(), record);
-            // The answer of a quorum that has the deletion.
-            let (_, answer, ..) = &mut state.held[0];
-            let Ok(crate::model::store::StoreAnswer::Values { values, .. }) = answer else {
-                panic!("a read of strings")
-            };
-            values.clear();
-            state.holding = false;
-        }
-        assert!(c.node.release());
-        assert_eq!(ready(&mut reply), Reply::text("7"));
+        state.records.insert("k".into(), record);
+        // The answer of a quorum that has the deletion.
+        let (_, answer, ..) = &mut state.held[0];
+        let Ok(crate::model::store::StoreAnswer::Values { values, .. }) = answer else {
+            panic!("a read of strings")
+        };
+        values.clear();
+        state.holding = false;
     }
+    assert!(c.node.release());
+    assert_eq!(ready(&mut reply), Reply::text("7"));
 }
 
 #[test]
@@ -382,40 +317,38 @@ fn a_scan_tells_types_apart() {
 
 #[test]
 fn failures_of_the_node_reach_the_client() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        let error = RequestError::NodeFailed(NodeId(1));
-        c.node.state().failures.insert(b'k', error);
-        for line in [
-            "INCR k",
-            "SADD k a",
-            "SREM k a",
-            "SMEMBERS k",
-            "SCARD k",
-            "TYPE k",
-            "UNLINK k",
-            "STRLEN k",
-            "R.GET k",
-            "R.PUT k v",
-            "R.DEL k",
-        ] {
-            let message = c.error(line);
-            assert!(message.starts_with("NODEFAILED "), "{line}: {message}");
-        }
+    let mut c = Connection::new();
+    let error = RequestError::NodeFailed(NodeId(1));
+    c.node.state().failures.insert(b'k', error);
+    for line in [
+        "INCR k",
+        "SADD k a",
+        "SREM k a",
+        "SMEMBERS k",
+        "SCARD k",
+        "TYPE k",
+        "UNLINK k",
+        "STRLEN k",
+        "R.GET k",
+        "R.PUT k v",
+        "R.DEL k",
+    ] {
+        let message = c.error(line);
+        assert!(message.starts_with("NODEFAILED "), "{line}: {message}");
     }
 }
 
 #[test]
-fn before_the_upgrade_a_set_over_the_limit_of_a_reply_is_refused() {
+fn a_set_over_the_limit_of_a_reply_is_refused() {
     let mut c = Connection::with(Limits {
         max_reply_bytes: 5,
         ..Limits::default()
     });
-    c.node.state().mode = Legacy;
     c.run("SADD s abc def");
-    assert_eq!(
-        c.error("SMEMBERS s"),
-        "ERR the members are over the limit of 5 bytes for one reply"
+    let error = c.error("SMEMBERS s");
+    assert!(
+        error.starts_with("ERR ") && error.contains("5 bytes"),
+        "{error}"
     );
     c.expect("SCARD s", &Reply::Integer(2));
 }
@@ -423,52 +356,48 @@ fn before_the_upgrade_a_set_over_the_limit_of_a_reply_is_refused() {
 /// The counter would be gone, and the value not there.
 #[test]
 fn a_value_that_is_refused_replaces_nothing() {
-    for mode in [Upgraded, Legacy] {
-        for command in ["SET n v", "MSET n v", "R.PUT n v"] {
-            let mut c = Connection::in_mode(mode);
-            c.expect("INCR n", &Reply::Integer(1));
-            let error = RequestError::NodeFailed(NodeId(1));
-            c.node.state().failures.insert(b'n', error);
-            c.error(command);
-            c.node.state().failures.clear();
-            let dropped = |request: &StoreRequest| request.operation == Operation::Drop;
-            assert!(!c.node.state().submitted.iter().any(dropped), "{command}");
-            c.expect("GET n", &Reply::text("1"));
-            c.expect("SET n v", &Reply::OK);
-            c.expect("GET n", &Reply::text("v"));
-        }
+    for command in ["SET n v", "MSET n v", "R.PUT n v"] {
+        let mut c = Connection::new();
+        c.expect("INCR n", &Reply::Integer(1));
+        let error = RequestError::NodeFailed(NodeId(1));
+        c.node.state().failures.insert(b'n', error);
+        c.error(command);
+        c.node.state().failures.clear();
+        let dropped = |request: &StoreRequest| request.operation == Operation::Drop;
+        assert!(!c.node.state().submitted.iter().any(dropped), "{command}");
+        c.expect("GET n", &Reply::text("1"));
+        c.expect("SET n v", &Reply::OK);
+        c.expect("GET n", &Reply::text("v"));
     }
 }
 
 #[test]
 fn counters_and_sets_are_refused_at_the_linearizable_level_and_strings_are_not() {
-    for mode in [Upgraded, Legacy] {
-        let mut c = Connection::in_mode(mode);
-        for line in ["INCR n", "SADD s a", "R.LEVEL LINEARIZABLE"] {
-            c.run(line);
-        }
-        for line in [
-            "INCRBY n 5",
-            "SADD s b",
-            "SREM s a",
-            "SMEMBERS s",
-            "SCARD s",
-            "GET n",
-            "MGET n",
-            "STRLEN n",
-        ] {
-            let refusal = "ERR level Linearizable is not available because this store merges concurrent writes or keeps them as \
-                       siblings; use another level";
-            assert_eq!(c.error(line), refusal, "{line}");
-        }
-        c.expect("GET v", &Reply::Null);
-        c.expect("SET v 1", &Reply::OK);
-        c.expect("GET v", &Reply::text("1"));
-        c.expect("EXISTS v n s", &Reply::Integer(3));
-        c.expect("SET n 1", &Reply::OK);
-        c.expect("DEL v n s", &Reply::Integer(3));
-        assert!(c.node.state().records.is_empty());
+    let mut c = Connection::new();
+    for line in ["INCR n", "SADD s a", "R.LEVEL LINEARIZABLE"] {
+        c.run(line);
     }
+    for line in [
+        "INCRBY n 5",
+        "SADD s b",
+        "SREM s a",
+        "SMEMBERS s",
+        "SCARD s",
+        "GET n",
+        "MGET n",
+        "STRLEN n",
+    ] {
+        let refusal = "ERR level Linearizable is not available because this store merges concurrent writes or keeps them as \
+                   siblings; use another level";
+        assert_eq!(c.error(line), refusal, "{line}");
+    }
+    c.expect("GET v", &Reply::Null);
+    c.expect("SET v 1", &Reply::OK);
+    c.expect("GET v", &Reply::text("1"));
+    c.expect("EXISTS v n s", &Reply::Integer(3));
+    c.expect("SET n 1", &Reply::OK);
+    c.expect("DEL v n s", &Reply::Integer(3));
+    assert!(c.node.state().records.is_empty());
 }
 
 #[test]

@@ -28,9 +28,6 @@ pub use write::RecordWrite;
 /// The conflict-resolution policy of the keyspace [`Space::Types`], in which each key holds a
 /// counter, a set or a hash, and can expire.
 ///
-/// `Records` is a superset of [`Types`](super::Types), the policy of version 0.1.0. Every state and
-/// write of `Types` has the same postcard encoding under `Records`, so a store needs no migration.
-///
 /// | Concurrent operations | Outcome |
 /// |---|---|
 /// | two increments of a counter or a field | the sum |

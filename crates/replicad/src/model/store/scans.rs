@@ -33,7 +33,7 @@ pub enum ScanError {
     /// Too few replicas of a partition have listed their keys.
     #[error(
         "the command must cover all keys, but {replied} of the {needed} needed replicas of \
-         partition {} replied; the others are down, catching up, or run version 0.1.1 or older; \
+         partition {} replied; the others are down or catching up; \
          retry later, or add LOCAL to SCAN for the keys of this node",
         .partition.0
     )]
@@ -46,9 +46,4 @@ pub enum ScanError {
         /// The replicas that the consistency level requires.
         needed: usize,
     },
-    /// This node stores only some of the keys, and cannot list the others. Either the backend does
-    /// not implement scans of the cluster, or all reachable replicas of some partition run version
-    /// 0.1.1 or older, which cannot list keys for a peer.
-    #[error("this node stores only some keys and cannot list the others; use SCAN on every node")]
-    LocalOnly,
 }

@@ -211,7 +211,6 @@ mod tests {
             acknowledged: 2,
             seen: seen(7),
             stable: Arc::default(),
-            effect: None,
         };
         session.note(b"k", &get, &values).expect("small");
         session.note(b"k", &add, &written).expect("small");
@@ -236,7 +235,6 @@ mod tests {
                 acknowledged: 1,
                 seen: seen(counter),
                 stable: Arc::new(seen(counter - 2).context),
-                effect: None,
             };
             let put = Operation::put(Bytes::new());
             session.note(b"k", &put, &written).expect("small");

@@ -96,9 +96,6 @@ pub enum StepError {
     /// The protocol rejected the request or could not complete it.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The cluster may still have a node of version 0.1.0. Nothing was changed.
-    #[error(transparent)]
-    NotUpgraded(#[from] super::NotUpgraded),
     /// The store keeps concurrent strings as siblings. Nothing was changed.
     #[error(
         "this store keeps concurrent values as siblings (store.conflict = siblings), so its \

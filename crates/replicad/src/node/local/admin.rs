@@ -15,7 +15,6 @@ use crate::backend::{
     AdminError, BOOTSTRAPS_ITSELF, BoxFuture, HorizonReport, NodeState, NodeStatus,
 };
 use crate::model::lock;
-use crate::model::store::NotUpgraded;
 use crate::node::backend::{Admin, Cluster, PeerPage, other, refused};
 use crate::node::inbox::Inbox;
 use crate::node::overview::{Row, overview, report};
@@ -30,10 +29,6 @@ impl Cluster for Shared {
         Some(self.dir.cluster())
     }
 
-    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        Ok(())
-    }
-
     fn inbox(&self, node: NodeId) -> Option<Arc<dyn Inbox>> {
         Some(self.inboxes.get(node)?)
     }
@@ -44,10 +39,6 @@ impl Cluster for Shared {
 
     fn layout(&self, node: NodeId) -> Option<Arc<Layout>> {
         self.inboxes.get(node)?.control().layout()
-    }
-
-    fn predates_scans(&self, _: NodeId) -> bool {
-        false
     }
 
     fn page_of(self: Arc<Self>, node: NodeId, after: Option<Bytes>, limit: usize) -> PeerPage {

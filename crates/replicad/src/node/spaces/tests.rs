@@ -1,18 +1,16 @@
 //! Counts the messages and bytes of requests in a cluster without threads.
 
-#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
-
 use bytes::Bytes;
 use replica::api::Floor;
 use replica::policies::register::{DeadlineCondition, Expiry, Register, Step};
 use replica::protocol::Start;
-use replica::{ClockKind, Config, Level, Lww};
+use replica::{ClockKind, Config, Level};
 
 use super::*;
 use crate::backpressure::share::{Allowance, Unread};
 use crate::model::policies::{RecordReply, RecordStep, ScanRange};
-use crate::model::store::{Operation, StepResults};
-use crate::node::wire::{PeerMessage, WireMessage};
+use crate::model::store::{Operation, StepResults, StoreAnswer, StoreRequest};
+use crate::node::wire::PeerMessage;
 
 struct Cluster {
     nodes: Vec<Spaces<Register>>,
@@ -27,7 +25,7 @@ struct Cluster {
 
 impl Cluster {
     /// Creates a cluster in which each key has three replicas.
-    fn new(nodes: u32, upgraded: &Upgraded) -> Self {
+    fn new(nodes: u32) -> Self {
         let node = |id| {
             let config = Config {
                 durable: true,
@@ -39,7 +37,7 @@ impl Cluster {
             let start = Start::Bootstrap;
             let strings = Node::open(config.clone(), start, |_| None, random, now).expect("valid");
             let types = Node::open_following(&strings, config, start, |_| None, random, now);
-            Spaces::new(strings, types.expect("valid"), upgraded.clone())
+            Spaces::new(strings, types.expect("valid"))
         };
         let mut cluster = Self {
             nodes: (1..=nodes).map(node).collect(),
@@ -182,7 +180,7 @@ fn numbers(range: std::ops::Range<u32>) -> impl Iterator<Item = Bytes> {
 fn miss_and_put_learn_that_there_is_no_record_with_the_messages_of_a_hit() {
     for level in [Level::One, Level::Quorum, Level::All] {
         for is_replica in [true, false] {
-            let mut cluster = Cluster::new(4, &Upgraded::always());
+            let mut cluster = Cluster::new(4);
             let node = cluster.node(is_replica);
             let put = Operation::put("v".into());
             // The first read queries all replicas, to find the fastest.
@@ -203,7 +201,7 @@ fn miss_and_put_learn_that_there_is_no_record_with_the_messages_of_a_hit() {
 
 #[test]
 fn read_only_steps_learn_that_there_is_no_record() {
-    let mut cluster = Cluster::new(3, &Upgraded::always());
+    let mut cluster = Cluster::new(3);
     let mut request = StepRequest::new("k".into(), Steps::String(vec![Step::Exists]));
     let probe = request.probe.insert(RecordProbe::default()).clone();
     cluster.execute(0, Job::Steps(request)).expect("a quorum");
@@ -212,7 +210,7 @@ fn read_only_steps_learn_that_there_is_no_record() {
 
 #[test]
 fn probe_reports_no_absence_if_the_coordinator_missed_a_record_that_it_must_see() {
-    let mut cluster = Cluster::new(4, &Upgraded::always());
+    let mut cluster = Cluster::new(4);
     let stale = cluster.node(true);
     let outside = cluster.node(false);
     let writer = (0..4).find(|node| ![stale, outside].contains(node));
@@ -232,49 +230,6 @@ fn probe_reports_no_absence_if_the_coordinator_missed_a_record_that_it_must_see(
 }
 
 #[test]
-fn nodes_send_only_released_messages_until_the_upgrade() {
-    let upgraded = Upgraded::default();
-    let mut cluster = Cluster::new(4, &upgraded);
-    let mut frames = Vec::new();
-    for node in 0..4 {
-        assert!(!cluster.probe(node, Operation::Get, Level::Quorum, Floor::default()));
-        frames.append(&mut cluster.frames);
-        let members: Vec<_> = numbers(0..200).collect();
-        for operation in [
-            Operation::put("v".into()),
-            Operation::Increment { by: 1 },
-            Operation::Add {
-                members: members.clone(),
-            },
-            Operation::Remove {
-                members: members[..1].into(),
-            },
-            Operation::Look,
-            Operation::Drop,
-        ] {
-            cluster.ask(node, operation, Level::Quorum);
-            cluster.wait(1);
-            frames.append(&mut cluster.frames);
-        }
-        let steps = StepRequest::new("k".into(), Steps::Record(vec![RecordStep::SetLen]));
-        let refused = cluster.execute(node, Job::Steps(steps));
-        assert!(matches!(refused, Err(RequestError::NotUpgraded)));
-    }
-    for frame in frames {
-        let released = WireMessage::<Lww>::decode(&frame).expect("a released message");
-        assert_eq!(released.encode(), frame);
-        if let WireMessage::Space(crate::node::wire::SpaceMessage::Types(
-            NodeMessage::Partition { envelope, .. },
-        )) = released
-        {
-            assert!(!envelope.message.needs_upgrade());
-        }
-    }
-    upgraded.set();
-    assert_eq!(cluster.record(0, RecordStep::SetLen), RecordReply::Count(0));
-}
-
-#[test]
 fn step_sends_and_stores_at_most_twice_as_much_for_a_hundred_times_the_members() {
     type Make = fn(Vec<Bytes>) -> RecordStep;
     let hash_set: Make =
@@ -289,7 +244,7 @@ fn step_sends_and_stores_at_most_twice_as_much_for_a_hundred_times_the_members()
     ];
     for steps in kinds {
         let [small, large] = [100, 10_000].map(|size| {
-            let mut cluster = Cluster::new(3, &Upgraded::always());
+            let mut cluster = Cluster::new(3);
             cluster.record(0, steps[0](numbers(0..size).collect()));
             cluster.record(0, steps[0](numbers(0..1).collect()));
             steps.map(|step| {
@@ -310,7 +265,7 @@ fn step_sends_and_stores_at_most_twice_as_much_for_a_hundred_times_the_members()
 
 #[test]
 fn forwarded_reply_is_limited_to_what_a_peer_message_carries() {
-    let mut cluster = Cluster::new(4, &Upgraded::always());
+    let mut cluster = Cluster::new(4);
     let outside = cluster.node(false);
     cluster.nodes[outside].max_forwarded_reply_bytes = 20;
     let added = cluster.record(outside, RecordStep::SetAdd(numbers(0..3).collect()));
@@ -337,7 +292,7 @@ fn expired_keys_are_hidden_at_once_and_later_leave_no_entry() {
         ]),
         Steps::Record(vec![hash, EXPIRE_SOON]),
     ] {
-        let mut cluster = Cluster::new(3, &Upgraded::always());
+        let mut cluster = Cluster::new(3);
         let key = Bytes::from("k");
         cluster.steps(0, steps.clone());
         let text = |cluster: &Cluster| {
@@ -373,7 +328,7 @@ fn expired_keys_are_hidden_at_once_and_later_leave_no_entry() {
 #[test]
 fn steps_that_follow_a_read_take_effect_on_arrival() {
     for has_read in [false, true] {
-        let mut cluster = Cluster::new(3, &Upgraded::always());
+        let mut cluster = Cluster::new(3);
         cluster.record(0, RecordStep::SetAdd(vec!["m".into()]));
         let steps = Steps::Record(vec![RecordStep::SetRemove(vec!["m".into()])]);
         let job = Job::Steps(StepRequest {
@@ -401,9 +356,9 @@ fn recovering_partition_is_omitted_from_a_page_for_peers_and_fails_a_local_scan(
         let now = Cluster::at(0);
         let strings = Node::open(config.clone(), start, |_| None, id.into(), now).expect("valid");
         let types = Node::open_following(&strings, config, start, |_| None, id.into(), now);
-        Spaces::new(strings, types.expect("valid"), Upgraded::always())
+        Spaces::new(strings, types.expect("valid"))
     };
-    let mut cluster = Cluster::new(4, &Upgraded::always());
+    let mut cluster = Cluster::new(4);
     cluster.nodes = (1..=4).map(|id| open(id, Start::Bootstrap)).collect();
     let mut expected = cluster.view(0).node_page(None, 9).expect("it serves");
     expected
@@ -420,9 +375,7 @@ fn recovering_partition_is_omitted_from_a_page_for_peers_and_fails_a_local_scan(
 
 #[test]
 fn write_that_yields_to_a_ballot_starts_before_its_successor_and_a_local_read() {
-    let upgraded = Upgraded::default();
-    upgraded.set();
-    let mut cluster = Cluster::new(3, &upgraded);
+    let mut cluster = Cluster::new(3);
     let unread = Unread::new(1).of_connection();
     let [own, other] = [(); 2].map(|()| Allowance::of(1, &unread));
     let put = |key: &'static str, allowance: &Allowance| {
@@ -458,9 +411,7 @@ fn write_that_yields_to_a_ballot_starts_before_its_successor_and_a_local_read() 
 
 #[test]
 fn overwrites_behind_another_clients_round_take_effect_before_their_successor() {
-    let upgraded = Upgraded::default();
-    upgraded.set();
-    let mut cluster = Cluster::new(3, &upgraded);
+    let mut cluster = Cluster::new(3);
     let unread = Unread::new(1).of_connection();
     let [own, other] = [(); 2].map(|()| Allowance::of(1, &unread));
     let admission = Admission::at(Cluster::at(cluster.elapsed_ms));

@@ -1,12 +1,10 @@
 //! Decoding messages whose large value stays in the frame.
 
-#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
-
 use super::*;
 use proptest::prelude::*;
 use replica::{Command, Level, Lww, MultiValue, Request};
 
-use crate::model::policies::{StorePolicy, Types};
+use crate::model::policies::StorePolicy;
 use crate::model::store::{Operation, StoreRequest};
 
 /// A forwarded request.
@@ -21,11 +19,11 @@ fn forward<P: StorePolicy>(key: &Bytes, operation: Operation) -> MessageOf<P> {
 }
 
 /// Whether a message was read with a slice, which it must not differ by.
-fn is_sliced<S: StringPolicy + PartialEq>(message: SpaceMessage<S>) -> bool {
-    let message = WireMessage::Space(message);
+fn is_sliced<S: StringPolicy + PartialEq>(message: KeyspaceMessage<S>) -> bool {
+    let message = PeerMessage::Space(message);
     let frame = message.encode();
-    assert_eq!(WireMessage::decode(&frame).as_ref(), Ok(&message));
-    match wire::decode_sliced::<WireMessage<S>>(&frame) {
+    assert_eq!(PeerMessage::decode(&frame).as_ref(), Ok(&message));
+    match wire::decode_sliced::<PeerMessage<S>>(&frame) {
         Some(read) => {
             assert_eq!(read, message);
             true
@@ -37,7 +35,7 @@ fn is_sliced<S: StringPolicy + PartialEq>(message: SpaceMessage<S>) -> bool {
 fn puts<S: StringPolicy + PartialEq>(key: usize, value: usize) -> bool {
     let value = Operation::put(Bytes::from(vec![7; value]));
     let message = forward::<S>(&Bytes::from(vec![8; key]), value);
-    is_sliced::<S>(SpaceMessage::Strings(message))
+    is_sliced::<S>(KeyspaceMessage::Strings(message))
 }
 
 #[test]
@@ -60,17 +58,17 @@ fn members_of_sets_are_read_in_the_plain_way() {
     };
     let key = Bytes::from_static(b"key");
     for (bytes, is_read) in [(1_000, false), (2, true)] {
-        let message = forward::<Types>(&key, of(bytes));
-        assert_eq!(is_sliced::<Lww>(SpaceMessage::Types(message)), is_read);
+        let message = forward::<Records>(&key, of(bytes));
+        assert_eq!(is_sliced::<Lww>(KeyspaceMessage::Records(message)), is_read);
     }
 }
 
 /// A message with a value that is most of its frame.
-fn put_forwarded() -> WireMessage<Lww> {
+fn put_forwarded() -> PeerMessage<Lww> {
     let key = Bytes::from_static(b"k");
     let value = Bytes::from(vec![7; 300]);
     let request = Request::new(Command::put(key, value), Level::One);
-    WireMessage::Space(SpaceMessage::Strings(NodeMessage::Forward {
+    PeerMessage::Space(KeyspaceMessage::Strings(NodeMessage::Forward {
         number: 1,
         asker: 2,
         life: None,
@@ -84,13 +82,13 @@ fn malformed_frame_is_not_decoded() {
     let whole = message.encode();
     for end in 0..whole.len() {
         assert!(
-            wire::decode_sliced::<WireMessage<Lww>>(&whole.slice(..end)).is_none(),
+            wire::decode_sliced::<PeerMessage<Lww>>(&whole.slice(..end)).is_none(),
             "{end} bytes"
         );
     }
     let more = Bytes::from([&whole[..], &[0]].concat());
     assert!(
-        wire::decode_sliced::<WireMessage<Lww>>(&more).is_none(),
+        wire::decode_sliced::<PeerMessage<Lww>>(&more).is_none(),
         "a byte too many"
     );
     assert_eq!(wire::decode_sliced(&whole), Some(message));
@@ -112,7 +110,7 @@ proptest! {
             bytes.truncate(end.index(bytes.len()));
         }
         let frame = Bytes::from(bytes);
-        let plain = WireMessage::<Lww>::decode(&frame);
+        let plain = PeerMessage::<Lww>::decode(&frame);
         if let Some(sliced) = wire::decode_sliced(&frame) {
             prop_assert_eq!(Ok(sliced), plain);
         }

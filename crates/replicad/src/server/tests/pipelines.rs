@@ -14,7 +14,7 @@ async fn writes_to_one_key_share_one_read_and_one_write() {
         "SET k# v NX\nEXPIRE k# 100",
         "SADD k# a\nSADD k# b\nEXPIRE k# 100",
     ] {
-        let rounds = rounds(Upgraded, Limits::default(), "", &repeated(template)).await;
+        let rounds = rounds(Limits::default(), "", &repeated(template)).await;
         assert_eq!(rounds, [100, 100], "{template}");
     }
 }
@@ -30,10 +30,7 @@ async fn writes_that_run_together_keep_their_order_with_other_keys() {
 #[tokio::test]
 async fn compare_and_set_of_an_existing_string_needs_no_read() {
     for command in ["INCR k\n", "SETNX k v\n"] {
-        assert_eq!(
-            rounds(Upgraded, Limits::default(), "SET k 1\n", command).await,
-            [1]
-        );
+        assert_eq!(rounds(Limits::default(), "SET k 1\n", command).await, [1]);
     }
 }
 

@@ -5,14 +5,8 @@ use crate::model::store::Steps;
 use proptest::prelude::*;
 
 /// Sends a pipeline, and returns the requests that the node gets in each round trip.
-pub(super) async fn rounds(
-    mode: ClusterMode,
-    limits: Limits,
-    setup: &str,
-    pipeline: &str,
-) -> Vec<usize> {
+pub(super) async fn rounds(limits: Limits, setup: &str, pipeline: &str) -> Vec<usize> {
     let fake = Arc::new(Fake::new(limits));
-    fake.state().mode = mode;
     converse(&fake, setup).await;
     fake.state().holding = true;
     let mut rounds = Vec::new();
@@ -52,19 +46,14 @@ pub(super) fn repeated(template: &str) -> String {
 
 #[tokio::test]
 async fn pipelined_removals_take_one_round_of_reads_and_one_of_writes() {
-    for (mode, template, expected) in [
-        (Upgraded, "DEL k#", [100, 100]),
-        (Upgraded, "UNLINK k# l#", [200, 200]),
-        (Upgraded, "SREM s# a", [100, 100]),
-        (Upgraded, "DEL k#\nSET l# v", [100, 200]),
-        (Legacy, "DEL k#", [200, 100]),
-        (Legacy, "UNLINK k# l#", [400, 200]),
-        (Legacy, "SREM s# a", [100, 100]),
-        (Legacy, "SREM s m#", [100, 100]),
-        (Legacy, "DEL k#\nSET l# v", [200, 200]),
+    for (template, expected) in [
+        ("DEL k#", [100, 100]),
+        ("UNLINK k# l#", [200, 200]),
+        ("SREM s# a", [100, 100]),
+        ("DEL k#\nSET l# v", [100, 200]),
     ] {
-        let rounds = rounds(mode, Limits::default(), "", &repeated(template)).await;
-        assert_eq!(rounds, expected, "{template}, {mode:?}");
+        let rounds = rounds(Limits::default(), "", &repeated(template)).await;
+        assert_eq!(rounds, expected, "{template}");
     }
 }
 
@@ -75,13 +64,9 @@ async fn removals_do_not_repeat_reads_that_exceed_the_reply_budget() {
         ..Limits::default()
     };
     let value = "v".repeat(2_000);
-    for (mode, setup, removal, reads) in [
-        (Upgraded, "SET k#", "DEL k#", 100),
-        (Legacy, "SET k#", "DEL k#", 200),
-        (Legacy, "SADD s#", "SREM s# a", 100),
-    ] {
+    for (setup, removal, reads) in [("SET k#", "DEL k#", 100), ("SADD s#", "SREM s# a", 200)] {
         let setup = repeated(&format!("{setup} {value}"));
-        let rounds = rounds(mode, limits.clone(), &setup, &repeated(removal)).await;
+        let rounds = rounds(limits.clone(), &setup, &repeated(removal)).await;
         assert_eq!(rounds, [reads, 100], "{removal}");
     }
 }
@@ -89,13 +74,7 @@ async fn removals_do_not_repeat_reads_that_exceed_the_reply_budget() {
 #[tokio::test]
 async fn pipelined_srems_of_existing_sets_share_their_rounds() {
     for (setup, removal) in [("SADD s m# n#", "SREM s m#"), ("SADD s# a", "SREM s# a")] {
-        let rounds = rounds(
-            Upgraded,
-            Limits::default(),
-            &repeated(setup),
-            &repeated(removal),
-        )
-        .await;
+        let rounds = rounds(Limits::default(), &repeated(setup), &repeated(removal)).await;
         assert_eq!(rounds, [200, 100], "{removal}");
     }
 }
@@ -122,7 +101,7 @@ async fn mixed_pipelined_writes_share_their_rounds() {
         ("INCR a\nSADD b x#\nSET c v", vec![200, 300]),
         ("DEL a#\nHSET b# f v", vec![200, 200]),
     ] {
-        let rounds = rounds(Upgraded, Limits::default(), "", &repeated(template)).await;
+        let rounds = rounds(Limits::default(), "", &repeated(template)).await;
         assert_eq!(rounds, expected, "{template}");
     }
 }
@@ -151,21 +130,6 @@ async fn pipelined_writes_keep_their_order_if_their_reads_complete_in_reverse() 
         () = node => {}
     }
     assert_eq!(fake.state().written_keys.concat(), b"abcdefghijk");
-}
-
-#[tokio::test]
-async fn pipelined_removals_complete_if_the_upgrade_completes_meanwhile() {
-    let fake = Arc::new(Fake::default());
-    fake.state().mode = Legacy;
-    fake.state().holding = true;
-    let upgrade = async {
-        until(|| fake.state().request_count() > 0).await;
-        fake.state().mode = Upgraded;
-        fake.state().holding = false;
-        while fake.release() {}
-    };
-    let (replies, ()) = tokio::join!(converse(&fake, "SREM s a\nSADD s a\nSREM s a\n"), upgrade);
-    assert_eq!(replies, ":0\r\n:1\r\n:1\r\n");
 }
 
 #[tokio::test]
@@ -231,7 +195,7 @@ fn without_reads(steps: &Steps) -> Steps {
 }
 
 /// Asserts that `commands` have the same replies and writes in a pipeline as one at a time.
-fn check_pipeline(commands: &str, forwards: bool, mode: ClusterMode) {
+fn check_pipeline(commands: &str, forwards: bool) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();
@@ -242,7 +206,6 @@ fn check_pipeline(commands: &str, forwards: bool, mode: ClusterMode) {
             ..Limits::default()
         }));
         fake.state().forwards = forwards;
-        fake.state().mode = mode;
         let replies = runtime.block_on(converse(&fake, commands));
         let state = fake.state();
         let writes = state
@@ -274,7 +237,7 @@ fn check_pipeline(commands: &str, forwards: bool, mode: ClusterMode) {
 #[test]
 fn increment_behind_a_waiting_write_of_another_key_writes_like_one_at_a_time() {
     let commands = "SET b 1\nSREM b x\nSREM a x\nINCR b\n";
-    check_pipeline(commands, false, Upgraded);
+    check_pipeline(commands, false);
 }
 
 proptest! {
@@ -282,9 +245,8 @@ proptest! {
     fn a_pipeline_replies_and_writes_like_its_commands_one_at_a_time(
         commands in prop::collection::vec((0..COMMANDS.len(), "[abc]"), 1..24),
         forwards: bool,
-        mode in prop_oneof![3 => Just(Upgraded), 1 => Just(Legacy)],
     ) {
         let lines = commands.iter().map(|(n, key)| COMMANDS[*n].replace('#', key) + "\n");
-        check_pipeline(&lines.collect::<String>(), forwards, mode);
+        check_pipeline(&lines.collect::<String>(), forwards);
     }
 }

@@ -1,7 +1,6 @@
 //! What is on the disk of a node: the rows of its store, and the small files beside it.
 
-#![expect(deprecated, reason = "uses the policy of version 0.1.0")]
-
+use super::values::Types;
 use redb::{
     Database, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
 };
@@ -11,7 +10,6 @@ use replica::storage::{Table, WriteBatch};
 use replica::{Command, Level};
 use replica::{Config, Lww, MultiValue, NodeId, Request};
 use replicad::node::Offer;
-use replicad::policies::Types;
 use replicad::storage::{
     ClusterId, NodeDir, Space, Store, StoreOptions, StoreOwner, SyncPolicy, read_snapshot_manifest,
 };

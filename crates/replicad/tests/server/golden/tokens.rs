@@ -28,7 +28,6 @@ fn session() -> StoreSession {
             time: Timestamp(time),
         },
         stable: Arc::default(),
-        effect: None,
     };
     let steps = [
         ("tea", Operation::put(bytes("green")), answer(A, 7, 900)),

@@ -1,16 +1,14 @@
 //! Values to be frozen: small, and with something in every field.
 
-#![expect(deprecated, reason = "uses the policy of version 0.1.0")]
-
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Dot};
 use crdt::store::{Closed, Listing, MapReplica, OwnerView, Promise, Promises};
 use crdt::{Edit, ReplicaId, Timestamp};
 use replica::api::{Floor, LwwWrite, SiblingWrite};
-use replica::{Lww, MultiValue, Policy};
-use replicad::policies::{MadeWrite, TypedWrite, Types};
-use serde::Serialize;
+use replica::{CausalValue, CausalWrite, Lww, MultiValue, Policy};
+use replicad::policies::{RecordWrite, Records, StoredRecord, TypedWrite};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 pub(crate) const A: ReplicaId = ReplicaId(1);
@@ -80,15 +78,54 @@ impl Frozen for MultiValue {
     }
 }
 
+fn typed_writes() -> [TypedWrite; 4] {
+    [
+        TypedWrite::Increment(-300),
+        TypedWrite::Add(vec![bytes("tea"), bytes("rice")]),
+        TypedWrite::Remove(vec![bytes("tea")]),
+        TypedWrite::Drop,
+    ]
+}
+
+impl Frozen for Records {
+    fn writes() -> Vec<RecordWrite> {
+        typed_writes().map(RecordWrite::from).into()
+    }
+}
+
+/// A policy whose cells are a bare [`StoredRecord`], without a hash or a deadline.
+pub(crate) type Types = CausalValue<BareWrite>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct BareWrite(TypedWrite);
+
+impl CausalWrite for BareWrite {
+    type Store = StoredRecord;
+
+    fn apply(&self, record: &mut Edit<'_, StoredRecord>) -> bool {
+        self.0.make(record)
+    }
+
+    fn size(&self) -> usize {
+        self.0.size()
+    }
+
+    fn is_removal(&self) -> bool {
+        self.0.is_removal()
+    }
+
+    fn is_deleted(record: &StoredRecord) -> bool {
+        Records::is_deleted(&record.clone().into())
+    }
+
+    fn weight(record: &StoredRecord) -> usize {
+        Records::weight(&record.clone().into())
+    }
+}
+
 impl Frozen for Types {
-    fn writes() -> Vec<MadeWrite> {
-        let writes = [
-            TypedWrite::Increment(-300),
-            TypedWrite::Add(vec![bytes("tea"), bytes("rice")]),
-            TypedWrite::Remove(vec![bytes("tea")]),
-            TypedWrite::Drop,
-        ];
-        writes.map(MadeWrite::from).into()
+    fn writes() -> Vec<BareWrite> {
+        typed_writes().map(BareWrite).into()
     }
 }
 

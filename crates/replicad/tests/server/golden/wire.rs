@@ -1,7 +1,5 @@
 //! What nodes say to each other. The handshake before it is frozen beside its code.
 
-#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
-
 use crdt::Timestamp;
 use crdt::causal::Dot;
 use crdt::store::{Budget, Cut};
@@ -11,9 +9,9 @@ use replica::protocol::{
 };
 use replica::{Command, Level, Lww, MultiValue, NodeId, Outcome, Policy, Request, RequestError};
 use replicad::backend::{Lack, NodeState, NodeStatus};
-use replicad::node::wire::{RequestName, SpaceMessage, WireMessage};
+use replicad::node::wire::{KeyspaceMessage, PeerMessage, RequestName};
 use replicad::node::{ClusterStanding, Offer, StatusMessage};
-use replicad::policies::{StringPolicy, Types};
+use replicad::policies::{Records, StringPolicy};
 use replicad::storage::ClusterId;
 use replicad::store::Space;
 use replicad::verification::{NodeVerification, PartitionSum, StoreVerdict};
@@ -477,34 +475,34 @@ where
     }
 }
 
-type Named<S> = Vec<(String, WireMessage<S>)>;
+type Named<S> = Vec<(String, PeerMessage<S>)>;
 
 /// The messages of the protocol about strings.
 fn of_strings<S: StringPolicy + Frozen>(of: &str) -> Named<S> {
     let all = node_messages::<S>().into_iter().enumerate();
     let named = all.map(|(i, message)| {
         let name = format!("{of}/{}", name_of(i, &message));
-        (name, WireMessage::Space(SpaceMessage::Strings(message)))
+        (name, PeerMessage::Space(KeyspaceMessage::Strings(message)))
     });
     named.collect()
 }
 
 /// Those that are the same whatever strings do.
 fn of_all() -> Named<Lww> {
-    let types = node_messages::<Types>().into_iter().enumerate();
+    let types = node_messages::<Records>().into_iter().enumerate();
     let mut all: Named<Lww> = types
         .map(|(i, message)| {
             let name = format!("types/{}", name_of(i, &message));
-            (name, WireMessage::Space(SpaceMessage::Types(message)))
+            (name, PeerMessage::Space(KeyspaceMessage::Records(message)))
         })
         .collect();
     for (i, standing) in standings().into_iter().enumerate() {
         let name = name(i, &format!("{standing:?}"));
-        all.push((format!("standing/{name}"), WireMessage::Standing(standing)));
+        all.push((format!("standing/{name}"), PeerMessage::Standing(standing)));
     }
     for (i, status) in statuses().into_iter().enumerate() {
         let name = name(i, &format!("{status:?}"));
-        all.push((format!("status/{name}"), WireMessage::Status(status)));
+        all.push((format!("status/{name}"), PeerMessage::Status(status)));
     }
     all
 }
@@ -516,10 +514,10 @@ fn with_names() -> Named<Lww> {
     let request = RequestName { node, number };
     let spaces = [of_strings::<Lww>("lww"), of_all()].map(|all| all[0].clone());
     let named = spaces.map(|(name, message)| {
-        let WireMessage::Space(message) = message else {
+        let PeerMessage::Space(message) = message else {
             panic!("not of the protocol: {message:?}")
         };
-        let named = WireMessage::space(message, Some(request));
+        let named = PeerMessage::space(message, Some(request));
         (format!("named/{name}"), named)
     });
     named.into()
@@ -528,7 +526,7 @@ fn with_names() -> Named<Lww> {
 fn rows<S: StringPolicy + PartialEq>(all: Named<S>) -> Vec<Row> {
     let rows = all.into_iter().map(|(name, message)| {
         let bytes = message.encode();
-        assert_eq!(WireMessage::decode(&bytes), Ok(message), "{name}");
+        assert_eq!(PeerMessage::decode(&bytes), Ok(message), "{name}");
         (name, bytes.to_vec())
     });
     rows.collect()
@@ -537,7 +535,7 @@ fn rows<S: StringPolicy + PartialEq>(all: Named<S>) -> Vec<Row> {
 #[test]
 fn messages_between_nodes_match_their_golden_bytes() {
     assert_eq!(
-        kinds::<SpaceMessage<Lww>>(),
+        kinds::<KeyspaceMessage<Lww>>(),
         2,
         "a kind has no golden bytes"
     );

@@ -25,9 +25,6 @@ use crate::common::free_ports;
 /// How long anything may take; far more than it needs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The newest wire version of 0.1.0.
-const OLD_VERSION: u16 = 5;
-
 /// Ignores the events of a transport.
 struct Deaf;
 
@@ -123,8 +120,6 @@ pub(crate) struct InProcessCluster {
     nodes: BTreeMap<u32, Running>,
     /// Where a node finds another, if not at its own address.
     routes: BTreeMap<(u32, u32), String>,
-    /// The nodes that offer only the wire versions of 0.1.0.
-    old: BTreeSet<u32>,
     /// How long connections are kept of which nothing is heard.
     pub(crate) dead: Duration,
 }
@@ -161,7 +156,6 @@ impl InProcessCluster {
             configure: Box::new(configure),
             nodes: BTreeMap::new(),
             routes: BTreeMap::new(),
-            old: BTreeSet::new(),
             dead: TransportTimeouts::default().dead,
         }
     }
@@ -221,32 +215,6 @@ impl InProcessCluster {
     /// Has a node find another at this address.
     pub(crate) fn route(&mut self, from: u32, to: u32, address: &str) {
         self.routes.insert((from, to), address.to_owned());
-    }
-
-    /// Sets whether a node offers only the wire versions of 0.1.0 from its next start on.
-    pub(crate) fn set_old(&mut self, node: u32, is_old: bool) {
-        if is_old {
-            self.old.insert(node)
-        } else {
-            self.old.remove(&node)
-        };
-    }
-
-    /// Connects to `to` as an old node `from`, and returns the reason why that fails.
-    pub(crate) async fn refusal_of_old(&self, from: u32, to: u32) -> String {
-        let mut options = self.transport(from);
-        options.versions.max = OLD_VERSION;
-        let transport = Transport::start(options, Arc::new(Deaf)).await;
-        let transport = transport.expect("it starts");
-        let refusal = || {
-            transport
-                .trouble(NodeId(to))
-                .filter(|it| it.contains("refused:"))
-        };
-        until(Instant::now() + PATIENCE, || refusal().is_some()).await;
-        let reason = refusal().unwrap_or_default();
-        transport.stop().await;
-        reason
     }
 
     /// A new cluster that serves.
@@ -354,9 +322,6 @@ impl InProcessCluster {
         let mut options = TransportOptions::new(NodeId(node), "test", listen, others.collect());
         options.timeouts.dead = self.dead;
         options.tls = self.tls.get(&node).cloned();
-        if self.old.contains(&node) {
-            options.versions.max = OLD_VERSION;
-        }
         options
     }
 

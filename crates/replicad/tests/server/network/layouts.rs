@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 use super::cluster::{InProcessCluster, PATIENCE, until};
-use super::upgrade::record;
+use super::steps::record;
 use super::{counter, key, put, values};
 
 const KEYS: u32 = 12;
@@ -33,10 +33,6 @@ async fn filled(mut cluster: InProcessCluster) -> InProcessCluster {
         cluster.start_with(node, true).await;
     }
     cluster.until_up().await;
-    until(Instant::now() + PATIENCE, || {
-        (1..=cluster.founders).all(|node| cluster.node(node).backend().is_upgraded())
-    })
-    .await;
     for n in 0..KEYS {
         let name = format!("k{n}");
         let gone = format!("gone{n}");
@@ -263,21 +259,5 @@ async fn only_a_node_with_its_own_valid_certificate_joins_under_tls() {
     change(&cluster, 1, Change::new().add(3).replication_factor(3)).await;
     cluster.stop(1).await;
     check_data(&cluster, 3).await;
-    cluster.stop_all().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_node_joins_and_no_plan_applies_before_the_upgrade() {
-    let mut cluster = super::upgrade::mixed().await;
-    let refused = cluster.join(4, 1).await;
-    assert!(
-        matches!(refused, Err(JoinError::NotUpgraded)),
-        "{refused:?}"
-    );
-    let backend = cluster.node(1).backend();
-    let plan = backend.plan_layout(Change::new().weight(1, 200));
-    let refused = backend.apply_layout(plan.expect("a plan")).await;
-    assert_eq!(refused, Err(ApplyError::NotUpgraded.into()));
-    assert!(!backend.is_upgraded());
     cluster.stop_all().await;
 }

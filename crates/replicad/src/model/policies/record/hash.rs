@@ -29,7 +29,7 @@ pub(super) type Hash = DotMap<Bytes, Field>;
 /// A total includes increments that a concurrent removal may have observed. Such a removal also
 /// takes the first entry, or the entry with the total's base. The total then counts no longer, and
 /// the latest increment remains. The entries of a field that no removal has touched add up to its
-/// value without this rule, as version 0.1.1 reads them.
+/// value without this rule.
 pub(super) type Field = DotFun<Entry>;
 
 /// One writer's contribution to a [`Field`].

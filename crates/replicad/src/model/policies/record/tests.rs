@@ -1,6 +1,4 @@
-//! Steps on records, their concurrent outcomes, and compatibility with version 0.1.0.
-
-#![expect(deprecated, reason = "compares with the policy of version 0.1.0")]
+//! Steps on records, their concurrent outcomes, and their stored form.
 
 use crdt::causal::DotStore as _;
 use crdt::{Causal, CausalReplica, ObjectId, ReplicaId};
@@ -12,7 +10,7 @@ use std::collections::BTreeSet;
 use super::RecordReply::{Count, Counter, Flag, Flags, Integer, Items, Page, Values};
 use super::RecordStep as Step;
 use super::*;
-use crate::model::policies::{MAX_SET_BYTES, MadeWrite, StoredRecord, TypedWrite, Types};
+use crate::model::policies::{StoredRecord, TypedWrite};
 
 /// One replica of one key, with its clock and its limit on replies.
 struct Key {
@@ -352,13 +350,9 @@ fn concurrent_writes_of_two_kinds_show_one_until_it_is_empty() {
 }
 
 #[test]
-fn plain_add_passes_the_old_set_limit_only_after_the_upgrade() {
+fn set_can_exceed_one_mebibyte() {
     let mut key = Key::new(1);
-    let mut add = RecordWrite::from(TypedWrite::Add(vec![vec![0; MAX_SET_BYTES].into()]));
-    let _refused = key.write(&add);
-    assert!(key.cell().is_bottom());
-    add.upgrade();
-    let _added = key.write(&add);
+    key.expect([(Step::SetAdd(vec![vec![0; 1 << 20].into()]), Count(1))]);
     key.expect([(Step::SetLen, Count(1))]);
 }
 
@@ -409,25 +403,25 @@ fn encode(value: &impl serde::Serialize) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn plain_writes_and_their_states_have_the_bytes_of_the_released_policy(
+    fn stored_counters_and_sets_keep_their_bytes_and_merge_as_record_cells(
         writes in prop::collection::vec((0..2usize, typed_write(), any::<bool>()), 1..20),
     ) {
         let mut old = [1, 2].map(|id| CausalReplica::<StoredRecord>::new(ObjectId(1), ReplicaId(id)));
         let mut new = [1, 2].map(Key::new);
         for (at, write, is_delivered) in writes {
-            let made = MadeWrite::from(write.clone());
-            let record = RecordWrite::from(write);
-            prop_assert_eq!(encode(&made), encode(&record));
-            prop_assert_eq!(Types::size(&made), Records::size(&record));
-            let old_delta = old[at].change(|it| _ = Types::apply(it, &made, Timestamp(1)));
-            let (_, new_delta) = new[at].write(&postcard::from_bytes(&encode(&made))?);
+            let old_delta = old[at].change(|it| _ = write.make(it));
+            let new_delta = new[at].replica.change(|it| {
+                let mut state = RecordCell::edit(it);
+                let (state, delta, events) = state.parts();
+                write.make(&mut Edit::new(&mut state.store.0, &mut delta.store.0, events));
+            });
             if is_delivered {
                 old[1 - at].join(&postcard::from_bytes(&encode(&new_delta))?)?;
                 new[1 - at].replica.join(&postcard::from_bytes(&encode(&old_delta))?)?;
             }
             for (old, new) in old.iter().map(|it| it.state().store()).zip(&new) {
                 prop_assert_eq!(encode(old), encode(new.cell()));
-                prop_assert_eq!(Types::weight(old), Records::weight(new.cell()));
+                prop_assert_eq!(types::weight(old), Records::weight(new.cell()));
                 prop_assert_eq!(crdt::causal::live_digest(old), crdt::causal::live_digest(new.cell()));
                 prop_assert!(old.dot_ranges().eq(new.cell().dot_ranges()));
                 prop_assert_eq!(crdt::causal::Cell::is_visible(old), crdt::causal::Cell::is_visible(new.cell()));

@@ -132,9 +132,9 @@ impl Cluster {
         String::from_utf8_lossy(&info).lines().any(|it| it == line)
     }
 
-    /// Waits until a node serves, and has learned that no node runs version 0.1.0.
+    /// Waits until a node serves.
     pub(super) fn until_serving(&self, node: u32) {
-        until(|| self.reports(node, "state:up") && self.reports(node, "cluster_upgraded:1"));
+        until(|| self.reports(node, "state:up"));
         until(|| self.ask(node, "GET absent") == Some(Value::Null));
     }
 
