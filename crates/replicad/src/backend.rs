@@ -31,7 +31,8 @@ use replica_runtime::disk::SnapshotReport;
 
 pub use crate::model::BoxFuture;
 pub use impairment::Impairment;
-pub(crate) use membership::{Membership, partitions_by_node, partitions_without_quorum};
+pub use membership::Membership;
+pub(crate) use membership::{partitions_by_node, partitions_without_quorum};
 
 /// The operations that the Redis front end needs from one node.
 ///
@@ -405,8 +406,8 @@ pub struct NodeStatus {
     /// context, such as `<1:500, 2:20>`: writes 1 to 500 of replica 1 and 1 to 20 of replica 2.
     /// With more partitions, it is a count of the writes.
     ///
-    /// Notes on the node's condition may follow in the same string, each after a semicolon. Read
-    /// them with [`membership`](Self::membership) and [`impairments`](Self::impairments).
+    /// Notes for operators may follow, each after a semicolon. They repeat
+    /// [`membership`](Self::membership) and [`impairments`](Self::impairments).
     pub context: String,
     /// The number of key ranges that need their own causal context, summed over the node's
     /// partitions. For such a range, the node has seen writes that are not yet in the causal
@@ -419,11 +420,14 @@ pub struct NodeStatus {
     pub lacks: Vec<Lack>,
     /// The peers that had seen the same writes but had different data in the latest checksum
     /// comparison. Either such a peer or this node is corrupt.
-    #[serde(default)]
     pub disagreeing: Vec<NodeId>,
     /// A hexadecimal checksum of the node's data. Nodes with equal data have equal checksums. It is
     /// `None` if the node is not running or did not reply.
     pub checksum: Option<String>,
+    /// The node's place in the layout, or `None` if the node has not reported it.
+    pub membership: Option<Membership>,
+    /// The conditions under which the node is rejecting writes.
+    pub impairments: Vec<Impairment>,
 }
 
 /// A node's replication lag behind one peer.

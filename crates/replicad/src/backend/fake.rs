@@ -118,6 +118,8 @@ impl Fake {
                 vec![]
             },
             checksum: (!failed).then(|| "00ff".into()),
+            membership: None,
+            impairments: Vec::new(),
         }
     }
 }

@@ -2,16 +2,20 @@
 
 use replica::NodeId;
 use replica::layout::Layout;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-use super::NodeStatus;
-
 /// A node's place in a layout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Membership {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Membership {
+    /// The node has joined, and no layout has added it yet.
     NotAdded,
+    /// The node is part of the layout.
     Member,
+    /// The node hands its partitions over to other nodes.
     Leaving,
+    /// The node has left the layout.
     Removed,
 }
 
@@ -68,26 +72,4 @@ pub(crate) fn partitions_by_node(layout: &Layout) -> BTreeMap<NodeId, usize> {
         *held.entry(node).or_default() += 1;
     }
     held
-}
-
-impl NodeStatus {
-    /// Returns a note if the node is leaving the cluster, was removed, or has not been added yet.
-    pub fn membership(&self) -> Option<&'static str> {
-        let all = [
-            Membership::NotAdded,
-            Membership::Leaving,
-            Membership::Removed,
-        ];
-        let mut notes = all.into_iter().filter_map(Membership::note);
-        notes.find(|note| self.context.split("; ").any(|part| part == *note))
-    }
-
-    /// Notes the node's membership. Call this before [`with_impairments`](Self::with_impairments).
-    pub(crate) fn with_membership(mut self, membership: Membership) -> Self {
-        if let Some(note) = membership.note() {
-            self.context += "; ";
-            self.context += note;
-        }
-        self
-    }
 }

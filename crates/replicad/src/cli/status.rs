@@ -114,7 +114,7 @@ fn row(node: &NodeStatus) -> [String; HEAD.len()] {
     let failed = !matches!(node.state, NodeState::Up | NodeState::Recovering);
     let shown = |cell: String| if failed { "-".to_owned() } else { cell };
     let or_dash = |cell: &str| if cell.is_empty() { "-" } else { cell }.to_owned();
-    let state = match &node.impairments()[..] {
+    let state = match &node.impairments[..] {
         [] => node.state.as_str().to_owned(),
         impairments => format!("{},{}", node.state.as_str(), Impairment::list(impairments)),
     };
@@ -125,7 +125,7 @@ fn row(node: &NodeStatus) -> [String; HEAD.len()] {
         or_dash(&node.incarnation),
         shown(node.keys.to_string()),
         shown(node.tombstones.to_string()),
-        shown(node.causal_context().to_owned()),
+        shown(node.context.clone()),
         shown(if node.lacks.is_empty() {
             "nothing".into()
         } else {
@@ -173,7 +173,7 @@ fn verdict(status: &ClusterStatus) -> String {
         );
     }
     for node in nodes {
-        for impairment in node.impairments() {
+        for impairment in &node.impairments {
             let _ = write!(text, "; {} REJECTS WRITES: {impairment}", node.node);
         }
     }

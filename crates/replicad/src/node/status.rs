@@ -10,7 +10,7 @@ use super::inbox::Inbox;
 use super::summary::Summary;
 use super::view::{PartitionView, Remains};
 use crate::backend::verification::NodeVerification;
-use crate::backend::{Lack, Membership, NodeState, NodeStatus};
+use crate::backend::{Impairment, Lack, Membership, NodeState, NodeStatus};
 use crate::model::store::Space;
 
 /// An administrative query from one node to another, or its reply.
@@ -69,21 +69,37 @@ pub(super) async fn status(
     let failed = without_data(node, address, NodeState::Failed);
     let read = inbox.inspect(|view| (view.summary(), view.partitions()));
     let Some((summary, partitions)) = read.await else {
-        return failed.with_impairments(&inbox.impairments());
+        return with_notes(NodeStatus {
+            impairments: inbox.impairments(),
+            ..failed
+        });
     };
     let layout = inbox.control().layout();
-    let membership = layout.map_or(Membership::Member, |it| Membership::of(node, &it));
+    let membership = layout.map(|it| Membership::of(node, &it));
     let empty = failed.clone();
     let work = move || with_data(empty, &summary, checksum(partitions));
     match tokio::task::spawn_blocking(work).await {
-        Ok(status) => NodeStatus {
+        Ok(status) => with_notes(NodeStatus {
             state: inbox.state(),
+            membership,
+            impairments: inbox.impairments(),
             ..status
-        }
-        .with_membership(membership)
-        .with_impairments(&inbox.impairments()),
+        }),
         Err(_) => failed,
     }
+}
+
+/// Appends the notes for operators to the `context` of a status.
+fn with_notes(mut status: NodeStatus) -> NodeStatus {
+    if let Some(note) = status.membership.and_then(Membership::note) {
+        status.context += "; ";
+        status.context += note;
+    }
+    if !status.impairments.is_empty() {
+        status.context += "; rejects writes: ";
+        status.context += &Impairment::list(&status.impairments);
+    }
+    status
 }
 
 /// The status of a node that holds nothing, or cannot be asked.
@@ -101,6 +117,8 @@ pub(super) fn without_data(node: NodeId, address: String, state: NodeState) -> N
         lacks: Vec::new(),
         disagreeing: Vec::new(),
         checksum: None,
+        membership: None,
+        impairments: Vec::new(),
     }
 }
 

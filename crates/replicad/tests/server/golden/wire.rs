@@ -410,6 +410,8 @@ fn statuses() -> Vec<StatusMessage> {
             events: 20,
         }],
         disagreeing: vec![NodeId(1)],
+        membership: None,
+        impairments: Vec::new(),
         checksum: Some("8fe1".into()),
     };
     let verdicts = [

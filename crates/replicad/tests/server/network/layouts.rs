@@ -4,7 +4,7 @@ use replica::layout::{ApplyError, Change};
 use replica::{Level, NodeId};
 use replica_runtime::cluster::JoinError;
 use replicad::backend::verification::Verdict;
-use replicad::backend::{AdminError, Backend};
+use replicad::backend::{AdminError, Backend, Membership};
 use replicad::node::NetworkOptions;
 use replicad::policies::{RecordReply, RecordStep};
 use replicad::store::{Operation, StoreRequest};
@@ -128,11 +128,11 @@ impl Load {
     }
 }
 
-async fn membership(cluster: &InProcessCluster, node: u32) -> Option<&'static str> {
+async fn membership(cluster: &InProcessCluster, node: u32) -> Option<Membership> {
     let status = cluster.node(node).backend().status().await;
     let nodes = status.expect("a status").nodes;
     let own = nodes.iter().find(|status| status.node == NodeId(node));
-    own.expect("its own row").membership()
+    own.expect("its own row").membership
 }
 
 async fn until_verified(cluster: &InProcessCluster, node: u32) {
@@ -156,7 +156,7 @@ async fn one_node_grows_to_three_under_load_and_a_wiped_member_rejoins() {
         cluster.join(node, 1).await.expect("an invitation");
     }
     cluster.until_up().await;
-    assert_eq!(membership(&cluster, 2).await, Some("not added yet"));
+    assert_eq!(membership(&cluster, 2).await, Some(Membership::NotAdded));
     assert!(!cluster.node(2).backend().owns(&key("k0")));
     check_data(&cluster, 2).await;
 
@@ -167,7 +167,7 @@ async fn one_node_grows_to_three_under_load_and_a_wiped_member_rejoins() {
     let info = backend.info();
     assert_eq!((info.nodes, info.write_quorum, info.read_quorum), (3, 2, 2));
     assert!(backend.owns_everything());
-    assert_eq!(membership(&cluster, 3).await, None);
+    assert_eq!(membership(&cluster, 3).await, Some(Membership::Member));
     until_verified(&cluster, 3).await;
 
     cluster.stop(2).await;
@@ -217,7 +217,7 @@ async fn three_nodes_grow_to_four_and_shrink_under_load() {
     change(&cluster, 4, Change::new().remove(1)).await;
     load.finish(&cluster, 1).await;
     let note = membership(&cluster, 1).await;
-    assert_eq!(note, Some("removed, can be switched off"));
+    assert_eq!(note, Some(Membership::Removed));
     assert!(!cluster.node(1).is_ready());
     assert_eq!(first.key_count(), Ok(0));
     cluster.stop(1).await;
