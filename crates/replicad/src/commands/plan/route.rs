@@ -278,7 +278,7 @@ impl Router {
                 ..
             } => {
                 // Another client may have replaced the counter since it was read.
-                self.round.records.extend(RecordStep::IF_COUNTER);
+                self.round.records.push(RecordStep::IfCounter);
                 let slot = self.on_record(record_step(step));
                 if self.home == Home::Absent {
                     self.home = Home::Record;
@@ -292,7 +292,7 @@ impl Router {
                 let copy = Step::put_if(Condition::Absent, value, self.expiry?);
                 self.round.strings.push(copy);
                 if matches!(step, Step::Delete { .. }) {
-                    self.round.records.extend(RecordStep::IF_COUNTER);
+                    self.round.records.push(RecordStep::IfCounter);
                 }
                 Some(self.replace_record(step))
             }

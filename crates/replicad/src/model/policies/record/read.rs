@@ -92,7 +92,9 @@ fn read_values(
     budget: &mut Budget,
 ) -> RecordResult {
     Ok(match step {
-        RecordStep::CounterGet => RecordReply::Counter(counter::value(counter)),
+        RecordStep::CounterGet | RecordStep::IfCounter => {
+            RecordReply::Counter(counter::value(counter))
+        }
         RecordStep::SetContains(members) => {
             RecordReply::Flags(members.iter().map(|it| set.contains(it)).collect())
         }

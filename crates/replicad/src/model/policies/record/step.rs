@@ -81,6 +81,9 @@ pub enum RecordStep {
     HashLen,
     /// Reads fields in ascending order: `Page`, with each field before its value.
     HashScan(ScanRange),
+    /// Reads the counter like [`CounterGet`](Self::CounterGet), and makes the next step fail if it
+    /// would change a set or a hash.
+    IfCounter,
 }
 
 /// The part of a set or hash that one page of a scan covers.
@@ -169,10 +172,6 @@ pub enum RecordError {
 }
 
 impl RecordStep {
-    /// Makes the next step fail if it would change a set or a hash. Version 0.1.1 could not decode
-    /// a new step, and executes these as two reads.
-    pub(crate) const IF_COUNTER: [Self; 2] = [Self::CounterGet, Self::CounterGet];
-
     /// Returns whether this step only reads the key ([`Mode::Read`]), writes it without reading it
     /// first ([`Mode::Blind`]), or reads it and then writes it ([`Mode::AfterRead`]).
     ///
@@ -205,7 +204,7 @@ impl RecordStep {
     pub(super) const fn check_kind(&self, kinds: Kinds) -> Result<(), RecordError> {
         let has_own_kind = match self {
             Self::Describe | Self::Delete | Self::SetDeadline { .. } => true,
-            Self::CounterGet | Self::CounterAdd(_) => kinds.counter,
+            Self::CounterGet | Self::CounterAdd(_) | Self::IfCounter => kinds.counter,
             Self::SetAdd(_)
             | Self::SetRemove(_)
             | Self::SetContains(_)

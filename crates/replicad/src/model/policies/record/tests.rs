@@ -455,7 +455,7 @@ proptest! {
 
 #[test]
 fn delete_that_is_meant_for_a_counter_leaves_a_set() {
-    let delete = [&Step::IF_COUNTER[..], &[Step::Delete]].concat();
+    let delete = vec![Step::IfCounter, Step::Delete];
     let mut key = Key::new(1);
     key.expect([(Step::CounterAdd(1), Integer(1))]);
     assert_eq!(key.steps(delete.clone()).pop(), Some(Ok(Flag(true))));

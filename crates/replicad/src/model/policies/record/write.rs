@@ -6,6 +6,7 @@ use replica::Command;
 use replica::api::{Execution, Mode};
 use replica::policies::expiring::Expiring;
 use serde::{Deserialize, Serialize};
+use std::mem::replace;
 
 use super::cell::{State, Values, kinds};
 use super::read::{Budget, read};
@@ -57,19 +58,14 @@ impl RecordWrite {
             Form::Steps { .. } => {}
         }
         let mut changed = false;
-        let mut counter_reads = 0;
+        let mut is_guarded = false;
         execution.reply = self.reply(|step, budget| {
-            let needs_counter = counter_reads >= RecordStep::IF_COUNTER.len();
-            counter_reads = if *step == RecordStep::CounterGet {
-                counter_reads + 1
-            } else {
-                0
-            };
+            let needs_counter = replace(&mut is_guarded, *step == RecordStep::IfCounter);
             if step.mode() == Mode::Read {
                 return read(state, step, unix_ms, budget);
             }
             if needs_counter {
-                RecordStep::CounterGet.check_kind(kinds(&state.as_of(unix_ms).store))?;
+                RecordStep::IfCounter.check_kind(kinds(&state.as_of(unix_ms).store))?;
             }
             run(state, step, unix_ms, &mut changed)
         });
