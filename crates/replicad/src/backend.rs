@@ -13,7 +13,6 @@ use replica::api::Placement;
 use replica::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, PlanError};
 use replica::{Level, NodeId, RequestError};
 use serde::{Deserialize, Serialize};
-use std::future::ready;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +21,8 @@ use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
 use crate::limits::Limits;
 use crate::model::store::{
-    ConflictPolicy, Contents, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError,
-    ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError, Space,
+    StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 use replica_runtime::cluster::ClusterId;
@@ -43,16 +42,11 @@ pub trait Backend: Send + Sync + 'static {
     /// A replica of the key MUST start requests in the order of the calls: a later write wins over
     /// an earlier one, and a later read sees that write or a newer one. Requests that the node
     /// forwards to a replica may overtake each other.
-    fn submit(&self, request: StoreRequest) -> PendingAnswer;
-
-    /// Submits a request for a string like [`submit`](Self::submit), and also checks whether the
-    /// key holds a counter, set or hash. If the node establishes that it holds none, the node
-    /// records that in `probe`, so the caller need not read the other keyspace. The default
-    /// implementation leaves `probe` unchanged.
-    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
-        let _ = probe;
-        self.submit(request)
-    }
+    ///
+    /// With a `probe`, a request for a string also checks whether the key holds a counter, set or
+    /// hash. If the node establishes that it holds none, the node records that in `probe`, so the
+    /// caller need not read the other keyspace.
+    fn submit(&self, request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer;
 
     /// Queues a list of steps, which are operations on one key that execute together. The list is
     /// in the queue when this method returns.
@@ -68,10 +62,7 @@ pub trait Backend: Send + Sync + 'static {
     ///
     /// This read bypasses the queue. Do not use it while earlier requests of the same client are in
     /// flight.
-    fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
-        let _ = request;
-        None
-    }
+    fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer>;
 
     /// Returns the placement with which the cluster was created. Its mapping from keys to
     /// partitions never changes. For the current replicas of a partition, use
@@ -83,21 +74,14 @@ pub trait Backend: Send + Sync + 'static {
     fn owns_everything(&self) -> bool;
 
     /// Returns whether the node is a replica of a key in the current layout.
-    fn owns(&self, key: &Bytes) -> bool {
-        let _ = key;
-        self.owns_everything()
-    }
+    fn owns(&self, key: &Bytes) -> bool;
 
     /// Returns whether the node belongs to a cluster. Until then, the node has no data and rejects
     /// all requests.
-    fn has_cluster(&self) -> bool {
-        true
-    }
+    fn has_cluster(&self) -> bool;
 
     /// Returns the ID of the node's cluster, if the node knows it.
-    fn cluster(&self) -> Option<ClusterId> {
-        None
-    }
+    fn cluster(&self) -> Option<ClusterId>;
 
     /// Returns how concurrent writes to a string are resolved.
     fn conflict(&self) -> ConflictPolicy;
@@ -108,25 +92,11 @@ pub trait Backend: Send + Sync + 'static {
     /// replica of the key.
     fn peek(&self, space: Space, key: &Bytes) -> bool;
 
-    /// Returns whether the local replica has a string, a counter or a set under `key`.
+    /// Returns what the local replica holds under a key. An expired key holds nothing.
     ///
     /// No other node is contacted, so the result may be stale. It is empty if this node is not a
-    /// replica of the key. The default implementation cannot tell a counter from a set, and reports
-    /// both.
-    fn contents(&self, key: &Bytes) -> Contents {
-        let is_typed = self.peek(Space::Types, key);
-        Contents {
-            string: self.peek(Space::Strings, key),
-            counter: is_typed,
-            set: is_typed,
-        }
-    }
-
-    /// Returns what the local replica holds under a key like [`contents`](Self::contents),
-    /// including a hash. An expired key holds nothing.
-    fn kinds(&self, key: &Bytes) -> Kinds {
-        self.contents(key).into()
-    }
+    /// replica of the key.
+    fn kinds(&self, key: &Bytes) -> Kinds;
 
     /// Returns the replication metadata of `key` in each keyspace, without contacting other nodes.
     ///
@@ -141,28 +111,9 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// If the node has failed or is recovering.
-    fn scan(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<ScannedPage, RequestError>>;
+    fn scan(&self, after: Option<Bytes>, limit: usize) -> BoxFuture<Result<KeyPage, RequestError>>;
 
-    /// Returns a page of keys like [`scan`](Self::scan), including the keys of hashes. Expired keys
-    /// are left out.
-    ///
-    /// # Errors
-    ///
-    /// If the node has failed or is recovering.
-    fn scan_kinds(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<KeyPage, RequestError>> {
-        let page = self.scan(after, limit);
-        Box::pin(async { page.await.map(KeyPage::from) })
-    }
-
-    /// Returns a page of keys like [`scan_kinds`](Self::scan_kinds), but for the whole cluster. For
+    /// Returns a page of keys like [`scan`](Self::scan), but for the whole cluster. For
     /// each partition, it asks as many replicas as a read at `level` needs. A key on which those
     /// replicas disagree has empty [`Kinds`], and only a read can tell whether it exists.
     ///
@@ -183,49 +134,33 @@ pub trait Backend: Send + Sync + 'static {
     /// If the node has failed or is recovering.
     fn key_count(&self) -> Result<usize, RequestError>;
 
-    /// Returns how many keys of the local replica have a deadline. The default is 0.
-    fn expiring_count(&self) -> usize {
-        0
-    }
+    /// Returns how many keys of the local replica have a deadline.
+    fn expiring_count(&self) -> usize;
 
     /// Returns whether more requests wait than the node can start soon. The server then stops
-    /// reading from connections with many commands in flight. The default is `false`.
-    fn is_overloaded(&self) -> bool {
-        false
-    }
+    /// reading from connections with many commands in flight.
+    fn is_overloaded(&self) -> bool;
 
-    /// Returns the status of the node's partitions in both keyspaces. The default has none.
-    fn partition_statuses(&self) -> Vec<replica::protocol::Status> {
-        Vec::new()
-    }
+    /// Returns the status of the node's partitions in both keyspaces.
+    fn partition_statuses(&self) -> Vec<replica::protocol::Status>;
 
     /// Returns the node's data for the `INFO` command, even if the node has failed.
     fn info(&self) -> NodeInfo;
 
     /// Returns whether the node has failed, and therefore executes no request.
-    fn has_failed(&self) -> bool {
-        self.info().state == NodeState::Failed
-    }
+    fn has_failed(&self) -> bool;
 
     /// Returns the conditions under which the node is rejecting writes.
-    fn impairments(&self) -> Vec<Impairment> {
-        Vec::new()
-    }
+    fn impairments(&self) -> Vec<Impairment>;
 
     /// Returns the limits that are fixed while the node runs.
     fn limits(&self) -> &Limits;
 
-    /// Returns the size limit of a set or hash under the current layout. The default
-    /// implementation has no limit.
-    fn max_collection_bytes(&self) -> usize {
-        usize::MAX
-    }
+    /// Returns the size limit of a set or hash under the current layout.
+    fn max_collection_bytes(&self) -> usize;
 
-    /// Returns the metrics in which the front end counts commands and connections. The default
-    /// implementation returns new metrics, which are not exported.
-    fn metrics(&self) -> Arc<RequestMetrics> {
-        Arc::default()
-    }
+    /// Returns the metrics in which the front end counts commands and connections.
+    fn metrics(&self) -> Arc<RequestMetrics>;
 
     /// Collects the status of every node in the cluster, even if this node has failed.
     fn status(&self) -> BoxFuture<Result<ClusterStatus, AdminError>>;
@@ -239,31 +174,22 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Creates a new, empty cluster from all configured nodes, and returns its ID once this node
     /// has started. Call this only if the cluster has never held data.
-    fn bootstrap(&self) -> BoxFuture<Result<String, AdminError>> {
-        Box::pin(ready(Err(AdminError::Other(BOOTSTRAPS_ITSELF.into()))))
-    }
+    fn bootstrap(&self) -> BoxFuture<Result<String, AdminError>>;
 
     /// Raises the horizon: from now on, every node rejects writes whose timestamp is at or below
     /// `horizon`. The nodes can then purge the tombstones up to that timestamp.
     ///
     /// Only a store with client-supplied timestamps supports this.
-    fn raise_horizon(&self, horizon: Timestamp) -> BoxFuture<Result<HorizonReport, AdminError>> {
-        let _ = horizon;
-        Box::pin(ready(Err(AdminError::NoHorizon)))
-    }
+    fn raise_horizon(&self, horizon: Timestamp) -> BoxFuture<Result<HorizonReport, AdminError>>;
 
     /// Returns the latest layout that this node knows.
     ///
     /// # Errors
     /// Fails if the node has not joined a cluster yet, or has failed.
-    fn layout(&self) -> Result<Arc<Layout>, AdminError> {
-        Err(ApplyError::Fixed.into())
-    }
+    fn layout(&self) -> Result<Arc<Layout>, AdminError>;
 
     /// Returns the progress of the running layout change, as far as this node has heard of it.
-    fn layout_status(&self) -> BoxFuture<Result<LayoutStatus, AdminError>> {
-        Box::pin(ready(Err(ApplyError::Fixed.into())))
-    }
+    fn layout_status(&self) -> BoxFuture<Result<LayoutStatus, AdminError>>;
 
     /// Plans a change of the layout, and changes nothing.
     ///
@@ -272,16 +198,11 @@ pub trait Backend: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if the change is impossible or unsafe, or if the address of an added node is unknown.
-    fn plan_layout(&self, change: Change) -> Result<Plan, AdminError> {
-        Ok(self.layout()?.plan(&change)?)
-    }
+    fn plan_layout(&self, change: Change) -> Result<Plan, AdminError>;
 
     /// Asks the cluster to agree on a plan, and returns the version of the new layout. The nodes
     /// then carry out the change on their own.
-    fn apply_layout(&self, plan: Plan) -> BoxFuture<Result<u32, AdminError>> {
-        let _ = plan;
-        Box::pin(ready(Err(ApplyError::Fixed.into())))
-    }
+    fn apply_layout(&self, plan: Plan) -> BoxFuture<Result<u32, AdminError>>;
 
     /// Simulates the loss of a node: stops the node and deletes its data. The future completes when
     /// the node is down.

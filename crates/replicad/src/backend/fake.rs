@@ -4,8 +4,10 @@ mod state;
 mod steps;
 
 use bytes::Bytes;
+use crdt::Timestamp;
 use replica::api::{Floor, Placement};
-use replica::layout::{ApplyError, Layout, LayoutStatus, Plan, Stage};
+use replica::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, Stage};
+use replica::protocol::Status;
 use replica::{Config, Level, NodeId, RequestError};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -17,16 +19,18 @@ use tokio::sync::oneshot;
 use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
 use crate::backend::{
-    AdminError, Backend, BoxFuture, ClusterStatus, Impairment, Lack, NodeInfo, NodeState,
-    NodeStatus,
+    AdminError, BOOTSTRAPS_ITSELF, Backend, BoxFuture, ClusterStatus, HorizonReport, Impairment,
+    Lack, NodeInfo, NodeState, NodeStatus,
 };
 use crate::backpressure::share::{Allowance, Share};
 use crate::limits::Limits;
 use crate::model::policies::{RecordCell, Records, StorePolicy as _};
 use crate::model::store::{
-    ConflictPolicy, Contents, Executed, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe,
-    ScanError, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, Executed, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError,
+    Space, StepError, StepRequest, StoreAnswer, StoreRequest,
 };
+use crate::telemetry::metrics::RequestMetrics;
+use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::SnapshotReport;
 pub(crate) use state::{State, Typed};
 
@@ -125,9 +129,10 @@ impl Fake {
 }
 
 impl Backend for Fake {
-    fn submit(&self, mut request: StoreRequest) -> PendingAnswer {
+    fn submit(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
+        state.report_absence(&request.key, probe.as_ref());
         let share = std::mem::take(&mut request.share);
         let allowance = std::mem::take(&mut request.allowance);
         let failure = state.next_failure();
@@ -139,11 +144,6 @@ impl Backend for Fake {
         let answer = failure.map_or_else(|| state.apply(request), Err);
         state.send_or_hold((ReplyTo::Operation(sender), answer, share, allowance));
         receiver
-    }
-
-    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
-        self.state().report_absence(&request.key, Some(&probe));
-        self.submit(request)
     }
 
     fn submit_steps(&self, mut request: StepRequest) -> PendingSteps {
@@ -188,6 +188,10 @@ impl Backend for Fake {
         !self.state().forwards
     }
 
+    fn owns(&self, _: &Bytes) -> bool {
+        self.owns_everything()
+    }
+
     fn has_cluster(&self) -> bool {
         !self.state().waits
     }
@@ -205,10 +209,6 @@ impl Backend for Fake {
         }
     }
 
-    fn contents(&self, key: &Bytes) -> Contents {
-        self.kinds(key).into()
-    }
-
     fn kinds(&self, key: &Bytes) -> Kinds {
         let state = self.state();
         if state.forwards {
@@ -219,31 +219,18 @@ impl Backend for Fake {
     }
 
     fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
-        let contents = Contents::from(self.state().kinds(&key));
+        let kinds = self.state().kinds(&key);
         let explained = KeyExplanation {
             space: Space::Strings,
             partition: 0,
             owners: Vec::new(),
             held: None,
-            text: format!("{contents:?}"),
+            text: format!("{kinds:?}"),
         };
         Box::pin(std::future::ready(Ok(vec![explained])))
     }
 
-    fn scan(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<ScannedPage, RequestError>> {
-        let page = self.scan_kinds(after, limit);
-        Box::pin(async { page.await.map(ScannedPage::from) })
-    }
-
-    fn scan_kinds(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<KeyPage, RequestError>> {
+    fn scan(&self, after: Option<Bytes>, limit: usize) -> BoxFuture<Result<KeyPage, RequestError>> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = (from, Bound::Unbounded);
         let state = self.state();
@@ -277,7 +264,7 @@ impl Backend for Fake {
         limit: usize,
         _: Level,
     ) -> BoxFuture<Result<KeyPage, ScanError>> {
-        let page = self.scan_kinds(after, limit);
+        let page = self.scan(after, limit);
         Box::pin(async { Ok(page.await?) })
     }
 
@@ -304,6 +291,34 @@ impl Backend for Fake {
         self.state().impairments.clone()
     }
 
+    fn cluster(&self) -> Option<ClusterId> {
+        None
+    }
+
+    fn expiring_count(&self) -> usize {
+        0
+    }
+
+    fn is_overloaded(&self) -> bool {
+        false
+    }
+
+    fn partition_statuses(&self) -> Vec<Status> {
+        Vec::new()
+    }
+
+    fn max_collection_bytes(&self) -> usize {
+        usize::MAX
+    }
+
+    fn metrics(&self) -> Arc<RequestMetrics> {
+        Arc::default()
+    }
+
+    fn has_failed(&self) -> bool {
+        self.info().state == NodeState::Failed
+    }
+
     fn limits(&self) -> &Limits {
         &self.limits
     }
@@ -328,6 +343,18 @@ impl Backend for Fake {
 
     fn snapshot(&self, _: PathBuf) -> BoxFuture<Result<SnapshotReport, AdminError>> {
         Box::pin(async { Err(AdminError::Other("it has no store".into())) })
+    }
+
+    fn bootstrap(&self) -> BoxFuture<Result<String, AdminError>> {
+        Box::pin(async { Err(AdminError::Other(BOOTSTRAPS_ITSELF.into())) })
+    }
+
+    fn raise_horizon(&self, _: Timestamp) -> BoxFuture<Result<HorizonReport, AdminError>> {
+        Box::pin(async { Err(AdminError::NoHorizon) })
+    }
+
+    fn plan_layout(&self, change: Change) -> Result<Plan, AdminError> {
+        Ok(self.layout()?.plan(&change)?)
     }
 
     fn layout(&self) -> Result<Arc<Layout>, AdminError> {

@@ -188,10 +188,7 @@ impl Asker {
         request.share = self.share.upgrade();
         request.allowance = self.allowance.clone();
         Asked(Ok(Submitted {
-            answer: match probe {
-                Some(probe) => self.shared.backend.submit_probing(request, probe),
-                None => self.shared.backend.submit(request),
-            },
+            answer: self.shared.backend.submit(request, probe),
             may_write,
             note,
             again,
@@ -232,7 +229,7 @@ impl Again {
         let level = steps::repeated_level(self.level);
         let mut request = StoreRequest::new(self.key, operation).at(level).after(seen);
         request.timeout_ms = self.timeout_ms;
-        self.shared.backend.submit(request)
+        self.shared.backend.submit(request, None)
     }
 }
 

@@ -103,7 +103,7 @@ async fn scan_page(asker: &Asker, scan: &Scan) -> Result<KeyPage, ScanError> {
     let backend = &asker.shared.backend;
     let after = scan.after.clone();
     if scan.is_local {
-        Ok(backend.scan_kinds(after, scan.count).await?)
+        Ok(backend.scan(after, scan.count).await?)
     } else {
         backend.scan_cluster(after, scan.count, asker.level).await
     }

@@ -202,7 +202,7 @@ fn look(session: &Session, key: &Bytes) -> Option<Text> {
             let hash = session.backend().kinds(key).hash;
             let kinds = Kinds {
                 hash,
-                ..record.contents().into()
+                ..record.kinds()
             };
             Some(Text::of(kinds, record.counter))
         }

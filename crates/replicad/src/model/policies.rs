@@ -14,9 +14,7 @@ use replica::policies::register;
 use replica::{Command, Outcome, Policy, Request};
 use std::sync::Arc;
 
-use crate::model::store::{
-    ConflictPolicy, Contents, Kinds, Operation, Space, StoreAnswer, StoreRequest,
-};
+use crate::model::store::{ConflictPolicy, Kinds, Operation, Space, StoreAnswer, StoreRequest};
 
 pub use counter::{Count, Counter};
 pub use members::{MEMBER_BYTES, Members};
@@ -39,13 +37,8 @@ pub trait StorePolicy: Policy {
     /// Builds the reply to a read that found `cell`, the stored state of a key.
     fn read_answer(cell: Self::Cell, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer;
 
-    /// Returns the kinds of value in the stored state of a key, except for a hash.
-    fn contents(cell: &Self::Cell) -> Contents;
-
-    /// Returns the kinds of value in a cell, including a hash. The cell's deadline is ignored.
-    fn kinds(cell: &Self::Cell) -> Kinds {
-        Self::contents(cell).into()
-    }
+    /// Returns the kinds of value in a cell. The cell's deadline is ignored.
+    fn kinds(cell: &Self::Cell) -> Kinds;
 
     /// Converts a client's request into a request of the replication protocol.
     fn request(request: StoreRequest) -> Request<Self::Write> {
@@ -134,9 +127,9 @@ pub(crate) fn kinds_at<P: StorePolicy>(cell: &P::Cell, unix_ms: u64) -> Kinds {
     }
 }
 
-fn string_contents(is_visible: bool) -> Contents {
-    Contents {
+fn string_kinds(is_visible: bool) -> Kinds {
+    Kinds {
         string: is_visible,
-        ..Contents::default()
+        ..Kinds::default()
     }
 }

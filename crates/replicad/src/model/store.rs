@@ -16,7 +16,6 @@ use crdt::Timestamp;
 use crdt::causal::CausalContext;
 use replica::api::Floor;
 use replica::{Level, RequestError};
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -303,60 +302,13 @@ pub struct Record {
 
 impl Record {
     /// Returns the types that the record holds.
-    pub(crate) fn contents(&self) -> Contents {
-        Contents {
-            string: false,
+    pub(crate) fn kinds(&self) -> Kinds {
+        Kinds {
             counter: self.counter.is_some(),
             set: !self.members.is_empty(),
+            ..Kinds::default()
         }
     }
-}
-
-/// Which of a string, a counter and a set a key holds. [`Kinds`] also reports whether the key holds
-/// a hash.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Contents {
-    /// A string, or siblings.
-    pub string: bool,
-    /// A counter.
-    pub counter: bool,
-    /// A set.
-    pub set: bool,
-}
-
-impl Contents {
-    /// Returns whether the key holds no string, counter or set.
-    pub const fn is_empty(self) -> bool {
-        !(self.string || self.counter || self.set)
-    }
-
-    /// Returns the kinds that are in `self` or in `other`.
-    #[must_use]
-    pub const fn union(self, other: Self) -> Self {
-        Self {
-            string: self.string || other.string,
-            counter: self.counter || other.counter,
-            set: self.set || other.set,
-        }
-    }
-}
-
-/// A key of the local replica, and what it holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScannedKey {
-    /// The key.
-    pub key: Bytes,
-    /// Which of a string, a counter and a set the key holds. It holds at least one of them.
-    pub contents: Contents,
-}
-
-/// A page of the keys of the local replica.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ScannedPage {
-    /// The keys that hold a value, in ascending order.
-    pub keys: Vec<ScannedKey>,
-    /// The key after which the next page starts, or `None` on the last page.
-    pub next: Option<Bytes>,
 }
 
 /// The future reply to a submitted [`StoreRequest`]. A receive error means that the node stopped.

@@ -29,8 +29,8 @@ use crate::backend::{
 };
 use crate::limits::Limits;
 use crate::model::store::{
-    ConflictPolicy, Contents, KeyPage, Kinds, NodePage, PendingAnswer, PendingSteps, RecordProbe,
-    ScanError, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, KeyPage, Kinds, NodePage, PendingAnswer, PendingSteps, RecordProbe, ScanError,
+    Space, StepError, StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 
@@ -122,12 +122,6 @@ impl NodeBackend {
         }
     }
 
-    fn submit_with(&self, request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
-        let adds_data = request.operation.is_write() && !request.operation.is_removal();
-        let inbox = self.inbox_for(&request.key, adds_data);
-        inbox.map_or_else(rejected, |inbox| inbox.submit(request, probe))
-    }
-
     fn state(&self) -> NodeState {
         let inbox = self.cluster.inbox(self.options.node());
         inbox.map_or_else(|| self.state_without_inbox(), |inbox| inbox.state())
@@ -191,12 +185,10 @@ impl NodeBackend {
 }
 
 impl Backend for NodeBackend {
-    fn submit(&self, request: StoreRequest) -> PendingAnswer {
-        self.submit_with(request, None)
-    }
-
-    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
-        self.submit_with(request, Some(probe))
+    fn submit(&self, request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
+        let adds_data = request.operation.is_write() && !request.operation.is_removal();
+        let inbox = self.inbox_for(&request.key, adds_data);
+        inbox.map_or_else(rejected, |inbox| inbox.submit(request, probe))
     }
 
     fn submit_steps(&self, request: StepRequest) -> PendingSteps {
@@ -242,10 +234,6 @@ impl Backend for NodeBackend {
             .is_ok_and(|inbox| !inbox.kinds(Some(space), key).is_empty())
     }
 
-    fn contents(&self, key: &Bytes) -> Contents {
-        self.kinds(key).into()
-    }
-
     fn kinds(&self, key: &Bytes) -> Kinds {
         self.inbox()
             .map(|inbox| inbox.kinds(None, key))
@@ -262,20 +250,7 @@ impl Backend for NodeBackend {
         })
     }
 
-    fn scan(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<ScannedPage, RequestError>> {
-        let page = self.scan_kinds(after, limit);
-        Box::pin(async { page.await.map(ScannedPage::from) })
-    }
-
-    fn scan_kinds(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<KeyPage, RequestError>> {
+    fn scan(&self, after: Option<Bytes>, limit: usize) -> BoxFuture<Result<KeyPage, RequestError>> {
         self.own_page(move |view| view.scan(after.as_ref(), limit))
     }
 

@@ -1,14 +1,16 @@
 //! Nodes in memory, in virtual time and without threads, for fuzzing and tests.
 
 use bytes::Bytes;
+use crdt::Timestamp;
 use replica::api::{PartitionId, Placement, RequestId};
-use replica::protocol::{Node, Now, Start};
+use replica::layout::{ApplyError, Change, Layout, LayoutStatus, Plan};
+use replica::protocol::{Node, Now, Start, Status};
 use replica::{ClockKind, Config, Level, NodeId, Policy, RequestError};
 use replica_runtime::host::{Admission, Machine as _, Output};
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::backend::{Admin, other, refused};
@@ -17,14 +19,18 @@ use super::spaces::{Spaces, Traced};
 use super::view::{Clock, View};
 use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
-use crate::backend::{Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
+use crate::backend::{
+    AdminError, Backend, BoxFuture, ClusterStatus, HorizonReport, Impairment, NodeInfo, NodeState,
+};
 use crate::limits::Limits;
 use crate::model::lock;
 use crate::model::policies::StringPolicy;
 use crate::model::store::{
-    ConflictPolicy, Contents, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError,
-    ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError, Space,
+    StepRequest, StoreAnswer, StoreRequest,
 };
+use crate::telemetry::metrics::RequestMetrics;
+use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::SnapshotReport;
 
 /// The nodes of a cluster.
@@ -113,14 +119,6 @@ impl<S: StringPolicy> Stepped<S> {
 
     fn world(&self) -> MutexGuard<'_, World<S>> {
         lock(&self.world)
-    }
-
-    fn submit_with(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
-        #[cfg(test)]
-        self.interrupt();
-        let (client, answer) = Client::of_operation(&mut request);
-        self.world().submit(Job::Operation(request, probe), client);
-        answer
     }
 
     /// Checks the invariants of all replicas.
@@ -284,12 +282,12 @@ fn not_here<T: Send + 'static>() -> Admin<T> {
 }
 
 impl<S: StringPolicy> Backend for Stepped<S> {
-    fn submit(&self, request: StoreRequest) -> PendingAnswer {
-        self.submit_with(request, None)
-    }
-
-    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
-        self.submit_with(request, Some(probe))
+    fn submit(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
+        #[cfg(test)]
+        self.interrupt();
+        let (client, answer) = Client::of_operation(&mut request);
+        self.world().submit(Job::Operation(request, probe), client);
+        answer
     }
 
     fn submit_steps(&self, mut request: StepRequest) -> PendingSteps {
@@ -330,10 +328,6 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         !self.world().view().kinds_in(space, key).is_empty()
     }
 
-    fn contents(&self, key: &Bytes) -> Contents {
-        self.kinds(key).into()
-    }
-
     fn kinds(&self, key: &Bytes) -> Kinds {
         self.world().view().kinds(key)
     }
@@ -343,20 +337,7 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         Box::pin(ready(Ok(explained)))
     }
 
-    fn scan(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<ScannedPage, RequestError>> {
-        let page = self.world().view().scan(after.as_ref(), limit);
-        Box::pin(ready(page.map(ScannedPage::from)))
-    }
-
-    fn scan_kinds(
-        &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<KeyPage, RequestError>> {
+    fn scan(&self, after: Option<Bytes>, limit: usize) -> BoxFuture<Result<KeyPage, RequestError>> {
         Box::pin(ready(self.world().view().scan(after.as_ref(), limit)))
     }
 
@@ -390,6 +371,42 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         }
     }
 
+    fn cluster(&self) -> Option<ClusterId> {
+        None
+    }
+
+    fn expiring_count(&self) -> usize {
+        0
+    }
+
+    fn is_overloaded(&self) -> bool {
+        false
+    }
+
+    fn partition_statuses(&self) -> Vec<Status> {
+        Vec::new()
+    }
+
+    fn max_collection_bytes(&self) -> usize {
+        usize::MAX
+    }
+
+    fn metrics(&self) -> Arc<RequestMetrics> {
+        Arc::default()
+    }
+
+    fn has_cluster(&self) -> bool {
+        true
+    }
+
+    fn has_failed(&self) -> bool {
+        false
+    }
+
+    fn impairments(&self) -> Vec<Impairment> {
+        Vec::new()
+    }
+
     fn limits(&self) -> &Limits {
         &self.limits
     }
@@ -404,6 +421,30 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn snapshot(&self, _: PathBuf) -> Admin<SnapshotReport> {
+        not_here()
+    }
+
+    fn bootstrap(&self) -> Admin<String> {
+        not_here()
+    }
+
+    fn raise_horizon(&self, _: Timestamp) -> Admin<HorizonReport> {
+        not_here()
+    }
+
+    fn layout(&self) -> Result<Arc<Layout>, AdminError> {
+        Err(ApplyError::Fixed.into())
+    }
+
+    fn layout_status(&self) -> Admin<LayoutStatus> {
+        not_here()
+    }
+
+    fn plan_layout(&self, _: Change) -> Result<Plan, AdminError> {
+        Err(ApplyError::Fixed.into())
+    }
+
+    fn apply_layout(&self, _: Plan) -> Admin<u32> {
         not_here()
     }
 

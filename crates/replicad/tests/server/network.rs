@@ -14,7 +14,7 @@ use replicad::backend::{AdminError, NodeState};
 use replicad::policies::{RecordReply, RecordStep};
 use replicad::storage::{Standing, SyncPolicy};
 use replicad::store::{
-    ConflictPolicy, Operation, ScannedPage, Space, StoreAnswer, StoreRequest, StoreSession,
+    ConflictPolicy, KeyPage, Operation, Space, StoreAnswer, StoreRequest, StoreSession,
 };
 use std::time::{Duration, Instant};
 
@@ -189,7 +189,7 @@ async fn concurrent_increments_through_three_nodes_sum_up_exactly() {
             // Other keys between them: a counter takes no more room for that.
             let name = ["a", "b"][round as usize % 2];
             let request = StoreRequest::new(key(name), Operation::Increment { by: round });
-            answers.push(cluster.node(node).backend().submit(request));
+            answers.push(cluster.node(node).backend().submit(request, None));
         }
     }
     for answer in answers {
@@ -252,7 +252,7 @@ async fn an_add_wins_over_a_concurrent_removal_and_a_drop_takes_what_it_has_seen
         let backend = cluster.node(node).backend();
         assert!(!backend.peek(Space::Types, &key("s")));
         assert_eq!(backend.key_count(), Ok(0));
-        assert_eq!(backend.scan(None, 10).await, Ok(ScannedPage::default()));
+        assert_eq!(backend.scan(None, 10).await, Ok(KeyPage::default()));
     }
     cluster.stop_all().await;
 }

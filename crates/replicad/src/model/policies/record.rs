@@ -18,7 +18,7 @@ use replica::policies::expiring::Expiring;
 use std::sync::Arc;
 
 use super::{StorePolicy, types};
-use crate::model::store::{Contents, Kinds, Operation, Space, StoreAnswer};
+use crate::model::store::{Kinds, Operation, Space, StoreAnswer};
 
 pub use cell::RecordCell;
 pub(crate) use read::REPLY_ITEM_BYTES;
@@ -126,10 +126,6 @@ impl StorePolicy for Records {
     /// Leaves out a hash, which only steps can read.
     fn read_answer(cell: RecordCell, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer {
         types::read_answer(cell.0.store.0, seen, stable)
-    }
-
-    fn contents(cell: &RecordCell) -> Contents {
-        Self::kinds(cell).into()
     }
 
     fn kinds(cell: &RecordCell) -> Kinds {

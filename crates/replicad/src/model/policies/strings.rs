@@ -9,9 +9,9 @@ use replica::policies::register::{Register, RegisterCell, RegisterWrite, Step};
 use replica::{Command, Lww, MultiValue};
 use std::sync::Arc;
 
-use super::{StorePolicy, StringPolicy, string_contents};
+use super::{StorePolicy, StringPolicy, string_kinds};
 use crate::backpressure::share::Share;
-use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer};
+use crate::model::store::{ConflictPolicy, Kinds, Operation, Space, StoreAnswer};
 
 impl StorePolicy for Register {
     const SPACE: Space = Space::Strings;
@@ -30,8 +30,8 @@ impl StorePolicy for Register {
         }
     }
 
-    fn contents(cell: &RegisterCell) -> Contents {
-        string_contents(cell.is_visible())
+    fn kinds(cell: &RegisterCell) -> Kinds {
+        string_kinds(cell.is_visible())
     }
 }
 
@@ -67,8 +67,8 @@ impl StorePolicy for Lww {
         }
     }
 
-    fn contents(cell: &LwwCell<Bytes>) -> Contents {
-        string_contents(cell.is_visible())
+    fn kinds(cell: &LwwCell<Bytes>) -> Kinds {
+        string_kinds(cell.is_visible())
     }
 }
 
@@ -100,8 +100,8 @@ impl StorePolicy for MultiValue {
         }
     }
 
-    fn contents(cell: &MvCell<Bytes>) -> Contents {
-        string_contents(cell.is_visible())
+    fn kinds(cell: &MvCell<Bytes>) -> Kinds {
+        string_kinds(cell.is_visible())
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::counter::{self, Count, Counter};
 use super::{MEMBER_BYTES, Members};
 use crate::backpressure::share::Share;
-use crate::model::store::{Contents, Operation, Record, StoreAnswer};
+use crate::model::store::{Kinds, Operation, Record, StoreAnswer};
 
 /// A counter and a set: the stored state of a key that has no hash and no deadline.
 pub type StoredRecord = (Counter, Members);
@@ -108,11 +108,11 @@ pub(super) fn read_answer(
     }
 }
 
-pub(super) fn contents((counter, set): &StoredRecord) -> Contents {
-    Contents {
-        string: false,
+pub(super) fn kinds((counter, set): &StoredRecord) -> Kinds {
+    Kinds {
         counter: counter::value(counter).is_some(),
         set: !set.is_empty(),
+        ..Kinds::default()
     }
 }
 
@@ -160,8 +160,8 @@ mod tests {
         ] {
             assert_eq!(apply(&mut replica, &write), does, "{write:?}");
         }
-        let contents = contents(replica.state().store());
-        assert!(contents.is_empty(), "{contents:?}");
+        let kinds = kinds(replica.state().store());
+        assert!(kinds.is_empty(), "{kinds:?}");
     }
 
     /// Answers between nodes are cut by it: what it leaves out could make one longer than a frame.

@@ -3,11 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Contents, ScannedKey, ScannedPage};
-
 /// The kinds of value that a key holds. Concurrent writes can leave several.
-///
-/// Unlike [`Contents`], this type includes hashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Kinds {
@@ -61,52 +57,6 @@ impl Kinds {
             counter: self.counter || other.counter,
             set: self.set || other.set,
             hash: self.hash || other.hash,
-        }
-    }
-}
-
-impl From<Contents> for Kinds {
-    fn from(contents: Contents) -> Self {
-        Self {
-            string: contents.string,
-            counter: contents.counter,
-            set: contents.set,
-            hash: false,
-        }
-    }
-}
-
-impl From<Kinds> for Contents {
-    /// Leaves out a hash.
-    fn from(kinds: Kinds) -> Self {
-        Self {
-            string: kinds.string,
-            counter: kinds.counter,
-            set: kinds.set,
-        }
-    }
-}
-
-impl From<ScannedPage> for KeyPage {
-    fn from(page: ScannedPage) -> Self {
-        let keys = page.keys.into_iter();
-        Self {
-            keys: keys.map(|it| (it.key, it.contents.into())).collect(),
-            next: page.next,
-        }
-    }
-}
-
-impl From<KeyPage> for ScannedPage {
-    /// Leaves out the keys that hold only a hash.
-    fn from(page: KeyPage) -> Self {
-        let keys = page.keys.into_iter().map(|(key, kinds)| ScannedKey {
-            key,
-            contents: kinds.into(),
-        });
-        Self {
-            keys: keys.filter(|it| !it.contents.is_empty()).collect(),
-            next: page.next,
         }
     }
 }

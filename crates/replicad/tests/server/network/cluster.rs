@@ -398,7 +398,7 @@ impl InProcessCluster {
         node: u32,
         request: StoreRequest,
     ) -> Result<StoreAnswer, RequestError> {
-        let answer = self.node(node).backend().submit(request);
+        let answer = self.node(node).backend().submit(request, None);
         answer.await.expect("the node runs")
     }
 

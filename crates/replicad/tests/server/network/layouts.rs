@@ -99,7 +99,7 @@ impl Load {
                 let name = key(&format!("load{}", rounds % 8));
                 let value = rounds.to_string();
                 let ask = async |operation| {
-                    let answer = backend.submit(StoreRequest::new(name.clone(), operation));
+                    let answer = backend.submit(StoreRequest::new(name.clone(), operation), None);
                     answer.await.expect("it runs").expect("no request fails")
                 };
                 ask(put(&value)).await;

@@ -45,7 +45,7 @@ impl RecordCell {
 pub(super) fn kinds((plain, hash): &Values) -> Kinds {
     Kinds {
         hash: !hash.is_empty(),
-        ..types::contents(plain).into()
+        ..types::kinds(plain)
     }
 }
 
