@@ -11,7 +11,6 @@
 pub(crate) mod address;
 mod args;
 mod check;
-mod clients;
 mod convert;
 mod error;
 mod read;
@@ -24,11 +23,11 @@ mod tests;
 
 pub use args::ConfigArgs;
 pub(crate) use args::{decode_text, read_password, read_text};
-pub use clients::ClientOptions;
 pub use error::{SettingsError, SettingsErrors, Source};
 pub use render::default_file;
 pub use settings::{
     Auth, ClientTlsFiles, Cluster, Conflict, Listen, Log, LogFormat, LogLevel, Metrics, Node,
-    NodeEntry, PeerTlsFiles, Settings, SizeLimits, Storage, Store, SyncMode, Timeouts, Tls,
+    NodeEntry, PathBase, PeerTlsFiles, Settings, SizeLimits, Storage, Store, SyncMode, Timeouts,
+    Tls,
 };
 pub(crate) use table::{is_address, is_label};

@@ -69,6 +69,6 @@ pub use backend::{explanation, verification};
 #[doc(hidden)]
 pub use compat::certificates;
 #[doc(hidden)]
-pub use program::{run, start};
+pub use program::run;
 #[doc(hidden)]
 pub use telemetry::logs;

@@ -1,5 +1,6 @@
 //! The limits on client connections, commands and buffers.
 
+use replica::Level;
 use std::time::Duration;
 
 const KIB: usize = 1024;
@@ -85,6 +86,15 @@ pub struct Limits {
     pub output_buffer_bytes: usize,
     /// The number of scan cursors that the node remembers. The oldest cursor expires first.
     pub scan_cursors: usize,
+    /// The resident memory of the process above which commands that add data fail with `OOM`. 0
+    /// means no limit.
+    pub max_memory_bytes: u64,
+    /// Whether clients may delete all keys with `FLUSHDB` and `FLUSHALL`.
+    pub allow_flush: bool,
+    /// Whether the commands between `MULTI` and `EXEC` may use more than one key.
+    pub allow_multi_key_transactions: bool,
+    /// The consistency level of a new connection.
+    pub default_level: Level,
 }
 
 impl Default for Limits {
@@ -110,6 +120,10 @@ impl Default for Limits {
             max_unread_bytes: 256 * MIB,
             output_buffer_bytes: MIB,
             scan_cursors: 4096,
+            max_memory_bytes: 0,
+            allow_flush: true,
+            allow_multi_key_transactions: true,
+            default_level: Level::default(),
         }
     }
 }

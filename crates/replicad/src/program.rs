@@ -4,4 +4,4 @@ pub(crate) mod output;
 pub(crate) mod reload;
 pub mod run;
 pub(crate) mod run_options;
-pub mod start;
+pub(crate) mod start;

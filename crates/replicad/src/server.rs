@@ -14,11 +14,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time;
-use tokio_rustls::TlsAcceptor;
 
 use crate::backend::Backend;
 use crate::commands::Shared;
-use crate::config::ClientOptions;
 use crate::model::lock;
 use crate::model::password::{Password, Queue};
 use crate::resp::reply::{Protocol, Reply};
@@ -52,23 +50,14 @@ pub struct BindError {
 
 /// The encryption and authentication that clients must use. The default requires neither.
 #[derive(Clone, Default)]
-pub struct Access {
-    /// If set, the port accepts only TLS connections.
-    pub tls: Option<TlsAcceptor>,
+pub(crate) struct Access {
+    /// If set, the port accepts only TLS connections, with the latest configuration in the channel.
+    pub(crate) tls: Option<watch::Receiver<ClientTls>>,
     /// If set, a client must first send this password with `AUTH` or `HELLO`.
-    pub password: Option<Password>,
+    pub(crate) password: Option<Password>,
 }
 
-impl std::fmt::Debug for Access {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Access")
-            .field("tls", &self.tls.is_some())
-            .field("password", &self.password)
-            .finish()
-    }
-}
-
-/// Listens on a port of 127.0.0.1. Connections wait until the listener is passed to [`serve`].
+/// Listens on a port of 127.0.0.1. Connections wait until the listener is passed to `serve`.
 ///
 /// # Errors
 ///
@@ -83,45 +72,15 @@ pub async fn bind(port: u16) -> Result<TcpListener, BindError> {
 ///
 /// At shutdown, the server starts no more commands, sends the outstanding replies and closes the
 /// connections. Clients have five seconds to read those replies.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
     backend: Arc<dyn Backend>,
     access: Access,
-    shutdown: watch::Receiver<bool>,
-) {
-    serve_with(
-        listener,
-        backend,
-        access,
-        ClientOptions::default(),
-        shutdown,
-    )
-    .await;
-}
-
-/// Serves clients like [`serve`], with the given options for their commands.
-pub async fn serve_with(
-    listener: TcpListener,
-    backend: Arc<dyn Backend>,
-    access: Access,
-    options: ClientOptions,
-    shutdown: watch::Receiver<bool>,
-) {
-    let tls = access.tls.map(|acceptor| watch::channel(acceptor.into()).1);
-    serve_reloadable(listener, backend, (tls, access.password), options, shutdown).await;
-}
-
-/// Serves clients like [`serve_with`], with the latest TLS configuration in a channel.
-pub(crate) async fn serve_reloadable(
-    listener: TcpListener,
-    backend: Arc<dyn Backend>,
-    (tls, password): (Option<watch::Receiver<ClientTls>>, Option<Password>),
-    options: ClientOptions,
     mut shutdown: watch::Receiver<bool>,
 ) {
     let server = Arc::new(Server {
-        shared: Arc::new(Shared::new(backend, password).with_options(options)),
-        tls,
+        shared: Arc::new(Shared::new(backend, access.password)),
+        tls: access.tls,
         addresses: Mutex::default(),
     });
     let mut connections = JoinSet::new();

@@ -16,7 +16,7 @@ pub(super) struct CompactOptions {
 }
 
 pub(super) fn compact(options: &CompactOptions) -> Result<(), CliError> {
-    let (mut settings, _) = options.settings.load_as_client()?;
+    let mut settings = options.settings.load_as_client()?;
     // A node that was started with --ordinal has its ID only in its directory.
     if settings.node.id.is_none() {
         let stored = NodeDir::node_at(&settings.node.data_dir)?;

@@ -29,7 +29,7 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
         set: options.set.clone(),
         ..ConfigArgs::default()
     };
-    let (settings, clients) = arguments.load_all()?;
+    let settings = arguments.load()?;
     if options.joining {
         settings.check_joining()?;
     } else {
@@ -38,8 +38,8 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;
     // A joining node takes its quorums from the cluster.
-    let of_quorums = settings.gives_up().into_iter().filter(|_| !options.joining);
-    for sentence in of_quorums.chain(clients.gives_up()) {
+    let applies = |note: &String| !(options.joining && note.starts_with("store:"));
+    for sentence in settings.gives_up().into_iter().filter(applies) {
         say(format_args!("- {sentence}"))?;
     }
     Ok(())

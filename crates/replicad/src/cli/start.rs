@@ -19,7 +19,6 @@ use crate::model::store::ConflictPolicy;
 use crate::node::{NetworkOptions, SpaceConfigs, StoreSettings};
 use crate::program::reload::{self, Origin};
 use crate::program::start::{self, StartOptions};
-use crate::server::Access;
 use crate::telemetry::logs;
 use replica_runtime::disk::SyncPolicy;
 
@@ -54,7 +53,7 @@ pub(super) struct StartArgs {
 /// Runs a node until it is told to stop.
 pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     reload::ignore_early_hangups()?;
-    let (mut settings, clients) = arguments.settings.load_all()?;
+    let mut settings = arguments.settings.load()?;
     let _logging = logs::install(&settings.log)?;
     let has_joined = joining::find_cluster(&mut settings, arguments)?;
     let mut options = options(&settings, arguments.bootstrap)?;
@@ -63,7 +62,6 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
         let is_local = |note: &String| !note.starts_with("store:");
         options.notes.retain(is_local);
     }
-    options.notes.extend(clients.gives_up());
     let advertised = arguments.advertise.as_deref();
     let advertised = advertised.unwrap_or_else(|| settings.advertised_address());
     let clients_address = options.network.clients.get_mut(&settings.node_id());
@@ -78,12 +76,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
         arguments: arguments.settings.clone(),
         settings,
     };
-    Ok(start::start_from(
-        options,
-        clients,
-        Some(origin),
-        arguments.exit_on_failure,
-    )?)
+    Ok(start::start(options, origin, arguments.exit_on_failure)?)
 }
 
 fn address(text: &str) -> Result<String, &'static str> {
@@ -134,27 +127,19 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
             reserve_bytes: settings.storage.reserve_bytes,
         },
     };
+    let hash = settings.auth.password_hash.as_deref();
+    let password = hash.map(Password::from_hash).transpose();
     Ok(StartOptions {
         threads: settings.node.threads,
         network,
         transport,
         listen: settings.listen.clients.clone(),
-        access: access(settings)?,
+        tls: settings.client_tls()?.map(TlsAcceptor::from),
+        password: password.map_err(|error| format!("auth.password_hash: {error}"))?,
         metrics: settings.metrics.listen.clone(),
         drain: Duration::from_millis(settings.timeouts.drain_ms),
         notes: settings.gives_up(),
         bootstrap,
-    })
-}
-
-/// Returns the TLS configuration and the password for clients.
-fn access(settings: &Settings) -> Result<Access, CliError> {
-    let tls = settings.client_tls()?;
-    let hash = settings.auth.password_hash.as_deref();
-    let password = hash.map(Password::from_hash).transpose();
-    Ok(Access {
-        tls: tls.map(TlsAcceptor::from),
-        password: password.map_err(|error| format!("auth.password_hash: {error}"))?,
     })
 }
 

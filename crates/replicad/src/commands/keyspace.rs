@@ -180,7 +180,7 @@ fn flush(session: &Session, command: &'static str, arguments: &[Bytes]) -> Resul
         [mode] if is(mode, "ASYNC") || is(mode, "SYNC") => {}
         _ => return Err(syntax_error()),
     }
-    if !session.shared.options.allow_flush {
+    if !session.backend().limits().allow_flush {
         return Err(Reply::error(format!(
             "{command} is not allowed, because limits.allow_flush is false"
         )));

@@ -81,7 +81,7 @@ fn sections(session: &Session, mut section: impl FnMut(&str, &[(&str, &dyn Displ
     let impairments = backend.impairments();
     let connections = session.shared.connections.load(Ordering::Relaxed);
     let used_memory = memory::resident_bytes();
-    let max_memory = session.shared.options.max_memory_bytes;
+    let max_memory = session.backend().limits().max_memory_bytes;
     let metrics = &session.shared.metrics;
     let is_loading = matches!(info.state, NodeState::Recovering | NodeState::Waiting);
     let expires = backend.expiring_count();
@@ -251,7 +251,7 @@ fn config(session: &mut Session, arguments: &[Bytes]) -> Started {
 fn settings(session: &Session) -> Vec<(&'static str, String)> {
     let limits = session.backend().limits();
     let idle = limits.idle_timeout;
-    let max_memory = session.shared.options.max_memory_bytes;
+    let max_memory = session.backend().limits().max_memory_bytes;
     vec![
         ("appendonly", "yes".into()),
         ("databases", "1".into()),

@@ -15,7 +15,6 @@ use crate::backpressure::memory::MemoryLimit;
 use crate::backpressure::rota::Rota;
 use crate::backpressure::share::{Allowance, Bound, Share, Unread};
 use crate::backpressure::throttle::Throttle;
-use crate::config::ClientOptions;
 use crate::model::password::{Password, Queue};
 use crate::resp::reply::Protocol;
 use crate::telemetry::metrics::RequestMetrics;
@@ -44,7 +43,6 @@ pub(crate) struct Shared {
     pub(super) cursors: Cursors,
     /// The password with which clients must authenticate.
     pub(super) password: Option<Password>,
-    pub(super) options: ClientOptions,
     pub(super) memory: MemoryLimit,
 }
 
@@ -52,9 +50,13 @@ impl Shared {
     /// The shared part of a front end without connections.
     pub(crate) fn new(backend: Arc<dyn Backend>, password: Option<Password>) -> Self {
         let limits = backend.limits();
+        let metrics = backend.metrics();
+        let memory_limit = i64::try_from(limits.max_memory_bytes).unwrap_or(i64::MAX);
+        metrics.memory_limit.set(memory_limit);
         Self {
+            memory: MemoryLimit::new(limits.max_memory_bytes),
             cursors: Cursors::new(limits.scan_cursors),
-            metrics: backend.metrics(),
+            metrics,
             long: Bound::new(limits.max_long_bytes),
             unfinished: Bound::new(limits.max_unfinished_bytes),
             unread: Unread::new(limits.max_unread_bytes),
@@ -65,20 +67,6 @@ impl Shared {
             next_client: AtomicU64::new(1),
             reads_here: AtomicU64::new(1),
             password,
-            options: ClientOptions::default(),
-            memory: MemoryLimit::new(0),
-        }
-    }
-
-    /// Applies the options for the commands of clients.
-    pub(crate) fn with_options(self, options: ClientOptions) -> Self {
-        let limit = options.max_memory_bytes;
-        let shown = i64::try_from(limit).unwrap_or(i64::MAX);
-        self.metrics.memory_limit.set(shown);
-        Self {
-            options,
-            memory: MemoryLimit::new(limit),
-            ..self
         }
     }
 }
@@ -127,7 +115,7 @@ impl Session {
     fn with_id(shared: Arc<Shared>, auth_queue: Queue, id: u64) -> Self {
         Self {
             is_stranger: shared.password.is_some(),
-            level: shared.options.default_level,
+            level: shared.backend.limits().default_level,
             shared,
             id,
             name: Bytes::new(),

@@ -21,7 +21,6 @@ use super::*;
 use crate::backend::BoxFuture;
 use crate::backend::fake::Fake;
 use crate::backpressure::share::{Allowance, Unread};
-use crate::config::ClientOptions;
 use crate::limits::Limits;
 use crate::model::password::{Password, Queue};
 use crate::model::store::{Operation, StoreRequest};
@@ -52,7 +51,7 @@ impl Connection {
     fn guarded(limits: Limits, password: Option<Password>) -> Self {
         let fake = Fake::new(limits);
         fake.state().unix_ms = START_MS;
-        Self::to(fake, password, ClientOptions::default())
+        Self::to(fake, password)
     }
 
     fn filled(keys: usize) -> Self {
@@ -69,10 +68,10 @@ impl Connection {
 }
 
 impl<B: Backend> Connection<B> {
-    fn to(node: B, password: Option<Password>, options: ClientOptions) -> Self {
+    fn to(node: B, password: Option<Password>) -> Self {
         let node = Arc::new(node);
         let shared = Shared::new(Arc::clone(&node) as Arc<dyn Backend>, password);
-        let session = Session::new(Arc::new(shared.with_options(options)), Queue::default());
+        let session = Session::new(Arc::new(shared), Queue::default());
         Self { node, session }
     }
 }
@@ -955,8 +954,8 @@ fn new_and_reset_connections_use_the_configured_default_level() {
         set: vec!["listen.default_level=all".into()],
         ..Default::default()
     };
-    let (_, options) = arguments.load_all().expect("valid settings");
-    let mut c = Connection::to(Fake::default(), None, options);
+    let settings = arguments.load().expect("valid settings");
+    let mut c = Connection::with(settings.front_end());
     c.expect("SET k v", &Reply::OK);
     assert_eq!(c.node.state().submitted[0].level, Level::All);
     c.expect("R.LEVEL ONE", &Reply::OK);
@@ -973,6 +972,6 @@ fn settings_accept_a_choice_in_any_case() {
         ],
         ..Default::default()
     };
-    let (_, options) = arguments.load_all().expect("valid settings");
-    assert_eq!(options.default_level, Level::All);
+    let settings = arguments.load().expect("valid settings");
+    assert_eq!(settings.listen.default_level, Level::All);
 }

@@ -122,7 +122,7 @@ impl Block {
     fn push(&mut self, shared: &Shared, spec: &'static Spec, words: &[Bytes]) -> Result<(), Reply> {
         let words = all_stored(words);
         let keys = order::keys_of(spec, &words);
-        let of_keys = match shared.options.max_memory_bytes {
+        let of_keys = match shared.backend.limits().max_memory_bytes {
             0 => 0,
             _ => keys.len().saturating_sub(1) * KEY_BYTES,
         };
@@ -140,7 +140,9 @@ impl Block {
         }
         self.barriers += usize::from(is_barrier);
         let uses_all_keys = spec.is_about_data() && spec.keys == Keys::NONE;
-        if !shared.options.allow_multi_key_transactions && (self.keys.len() > 1 || uses_all_keys) {
+        if !shared.backend.limits().allow_multi_key_transactions
+            && (self.keys.len() > 1 || uses_all_keys)
+        {
             return Err(Reply::error(
                 "a transaction may use only one key, because it is not atomic across keys and \
                  limits.allow_multi_key_transactions is false",
@@ -207,7 +209,7 @@ fn exec(session: &mut Session, _: &[Bytes]) -> Started {
 /// Returns the most memory that the reply to EXEC may take.
 fn max_reply_bytes(shared: &Shared) -> usize {
     let limit = shared.backend.limits().max_reply_bytes;
-    match usize::try_from(shared.options.max_memory_bytes / REPLY_MEMORY_PART) {
+    match usize::try_from(shared.backend.limits().max_memory_bytes / REPLY_MEMORY_PART) {
         Ok(part @ 1..) => limit.min(part.max(MIN_REPLY_BYTES)),
         _ => limit,
     }

@@ -43,12 +43,10 @@ impl ConfigArgs {
         self.load_with(environment())
     }
 
-    /// Reads the settings for a subcommand that connects to the node. Returns `auth.password_file`
-    /// instead of reading that file.
-    pub(crate) fn load_as_client(&self) -> Result<(Settings, Option<PathBuf>), SettingsErrors> {
-        let mut reader = self.reader(environment())?;
-        let password_file = reader.take_password_file();
-        Ok((reader.finish()?, password_file))
+    /// Reads the settings for a subcommand that connects to the node. It does not read
+    /// `auth.password_file`.
+    pub(crate) fn load_as_client(&self) -> Result<Settings, SettingsErrors> {
+        self.reader(environment())?.finish()
     }
 
     /// Reads the settings like [`load`](Self::load), with the given environment variables.
@@ -59,11 +57,13 @@ impl ConfigArgs {
         &self,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Settings, SettingsErrors> {
-        self.reader(environment)?.finish()
+        let mut reader = self.reader(environment)?;
+        reader.hash_password_file();
+        reader.finish()
     }
 
     /// Reads the file, then the environment, then the flags.
-    pub(super) fn reader(
+    fn reader(
         &self,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Reader, SettingsErrors> {
@@ -95,7 +95,7 @@ impl ConfigArgs {
 }
 
 /// Iterates over the environment variables of this process.
-pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
+fn environment() -> impl Iterator<Item = (String, String)> {
     let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
     std::env::vars_os().map(move |(name, value)| (text(name), text(value)))
 }

@@ -367,6 +367,13 @@ impl Settings {
                 "auth.password_hash: no password is set, so clients can connect without one".into(),
             );
         }
+        if self.listen.default_level == replica::Level::One {
+            said.push(
+                "listen.default_level: unless a client chooses a higher level, reads may be stale \
+                 and losing one node can lose acknowledged writes"
+                    .into(),
+            );
+        }
         said
     }
 }

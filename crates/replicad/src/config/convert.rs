@@ -143,6 +143,10 @@ impl Settings {
             max_unread_bytes: limits.max_unread_bytes,
             output_buffer_bytes: limits.output_buffer_bytes,
             scan_cursors: limits.scan_cursors,
+            max_memory_bytes: limits.max_memory_bytes,
+            allow_flush: limits.allow_flush,
+            allow_multi_key_transactions: limits.allow_multi_key_transactions,
+            default_level: self.listen.default_level,
         }
     }
 

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 use super::args::read_password;
-use super::clients::{self, ClientOptions};
 use super::error::{SettingsError, SettingsErrors, Source};
 use super::settings::{SETTINGS, Settings, find};
 use super::table::{self, Initial, Kind, NODE_KEYS, Setting};
@@ -17,7 +16,7 @@ const PREFIX: &str = "REPLICAD_";
 /// Longest value in an error.
 const SHOWN_CHARS: usize = 100;
 
-/// The settings that the reader applies itself. [`Settings`] has no fields for them.
+/// The settings that change how other settings are read.
 const PATHS_RELATIVE_TO: &str = "node.paths_relative_to";
 const PASSWORD_FILE: &str = "auth.password_file";
 
@@ -93,18 +92,7 @@ impl Reader {
     }
 
     /// Returns the settings, or every error that was found.
-    pub(super) fn finish(self) -> Result<Settings, SettingsErrors> {
-        self.finish_all().map(|(settings, _)| settings)
-    }
-
-    /// Removes `auth.password_file`, so that [`finish`](Self::finish) does not read the file.
-    pub(super) fn take_password_file(&mut self) -> Option<PathBuf> {
-        Some(self.values.remove(PASSWORD_FILE)?.as_str()?.into())
-    }
-
-    /// Returns the settings and the client options, or every error that was found.
-    pub(super) fn finish_all(mut self) -> Result<(Settings, ClientOptions), SettingsErrors> {
-        self.hash_password_file();
+    pub(super) fn finish(mut self) -> Result<Settings, SettingsErrors> {
         if !self.errors.is_empty() {
             return Err(SettingsErrors(self.errors));
         }
@@ -119,20 +107,11 @@ impl Reader {
                 self.values.entry(setting.key).or_insert(value);
             }
         }
-        self.values.remove(PATHS_RELATIVE_TO);
-        let mut options = Table::new();
         for (key, value) in self.values {
-            match key.split_once('.') {
-                Some((_, name)) if clients::KEYS.contains(&key) => {
-                    insert(&mut options, name, value);
-                }
-                _ => insert(&mut root, key, value),
-            }
+            insert(&mut root, key, value);
         }
         let internal = |error: toml::de::Error| SettingsError::Internal(error.message().to_owned());
-        let settings = Settings::deserialize(root).map_err(internal)?;
-        let options = ClientOptions::deserialize(options).map_err(internal)?;
-        Ok((settings, options))
+        Ok(Settings::deserialize(root).map_err(internal)?)
     }
 
     /// Resolves the paths that were read from `file` against its directory, if the file asks for that.
@@ -158,9 +137,10 @@ impl Reader {
     }
 
     /// Derives `auth.password_hash` from `auth.password_file`, unless the hash is set.
-    fn hash_password_file(&mut self) {
+    pub(super) fn hash_password_file(&mut self) {
         let key = "auth.password_hash";
-        let file = self.take_password_file();
+        let file = self.values.get(PASSWORD_FILE).and_then(Value::as_str);
+        let file = file.map(PathBuf::from);
         let Some(path) = file.filter(|_| !self.values.contains_key(key)) else {
             return;
         };

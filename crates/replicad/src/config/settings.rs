@@ -1,9 +1,10 @@
 //! Declares every setting once: its field, allowed values, default and meaning.
 //!
-//! `replicad config` prints the doc comments line by line. Do not reorder fields: serde reads a
-//! sequence into a struct by position.
+//! `replicad config` prints the doc comments line by line. It keeps the order of the fields.
 
-use serde::Deserialize;
+use replica::Level;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -11,6 +12,7 @@ use std::sync::LazyLock;
 use super::table::Initial::{Example, Preset};
 use super::table::Kind::{self, Address, Boolean, Choice, Hash, Integer, Name, Nodes, Path};
 use super::table::{MAX_NODES, Setting, settings};
+use crate::model::levels::level_named;
 
 const MAX_QUORUM: Kind = Integer(1, MAX_NODES, "nodes");
 const MIB: i64 = 1 << 20;
@@ -106,6 +108,16 @@ pub enum SyncMode {
     None,
 }
 
+/// The directory against which the relative paths in a configuration file are resolved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PathBase {
+    /// The working directory of the process.
+    WorkingDirectory,
+    /// The directory of the file.
+    File,
+}
+
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -139,7 +151,8 @@ settings! {
         data_dir: PathBuf = Path, Preset("\"./replicad-node\"");
         /// The directory against which the relative paths in the configuration file are resolved. With "file", it is the
         /// directory of that file, so the directory can be moved as a whole. This setting has an effect only in the file.
-        paths_relative_to = Choice(&["working-directory", "file"]), Preset("\"working-directory\"");
+        paths_relative_to: PathBase =
+            Choice(&["working-directory", "file"]), Preset("\"working-directory\"");
         /// Number of worker threads for client connections, peer connections and data operations. Data operations run on one
         /// thread at a time, so more threads help only with many connections or with TLS. 0 means half the number of CPUs, but
         /// at least one.
@@ -196,7 +209,8 @@ settings! {
         peers: String = Address, Preset("\"127.0.0.1:7101\"");
         /// Consistency level of a new client connection, until the client sends R.LEVEL. Use the same value on all nodes.
         /// Counters, sets and hashes are rejected at level "linearizable".
-        default_level = Choice(&["one", "quorum", "all", "linearizable"]), Preset("\"quorum\"");
+        default_level: #[serde(deserialize_with = "level")] Level =
+            Choice(&["one", "quorum", "all", "linearizable"]), Preset("\"quorum\"");
         /// Allow listening on non-loopback addresses without TLS. Anyone who can reach an unencrypted peer port can read and
         /// modify all data.
         insecure: bool = Boolean, Preset("false");
@@ -208,26 +222,26 @@ settings! {
         /// Certificate of the cluster's private certificate authority (CA), used to verify peers. To enable TLS between nodes,
         /// set peers.ca, peers.cert and peers.key together.
         ca: #[serde(default)] Option<PathBuf> = Path, Example("\"ca.pem\"");
-        /// Revocation list for peer certificates, written by `replicad cert revoke`. Optional; requires peers.ca.
-        revoked: #[serde(default)] Option<PathBuf> = Path, Example("\"revoked.pem\"");
         /// Certificate that this node presents to its peers.
         cert: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1.pem\"");
         /// Private key for peers.cert.
         key: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1-key.pem\"");
+        /// Revocation list for peer certificates, written by `replicad cert revoke`. Optional; requires peers.ca.
+        revoked: #[serde(default)] Option<PathBuf> = Path, Example("\"revoked.pem\"");
     }
 
     /// The section `[tls.clients]`: the PEM files for TLS with clients.
     #[derive(Debug, Default)]
     pub struct ClientTlsFiles in "tls.clients" {
-        /// If set, each client must present a certificate signed by this CA. Optional; requires clients.cert.
-        ca: #[serde(default)] Option<PathBuf> = Path, Example("\"ca.pem\"");
-        /// Revocation list for client certificates. Optional; requires clients.ca.
-        revoked: #[serde(default)] Option<PathBuf> = Path, Example("\"revoked.pem\"");
         /// Certificate that this node presents to clients. May be the same file as peers.cert. To enable TLS for clients, set
         /// clients.cert and clients.key together.
         cert: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1.pem\"");
         /// Private key for clients.cert.
         key: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1-key.pem\"");
+        /// If set, each client must present a certificate signed by this CA. Optional; requires clients.cert.
+        ca: #[serde(default)] Option<PathBuf> = Path, Example("\"ca.pem\"");
+        /// Revocation list for client certificates. Optional; requires clients.ca.
+        revoked: #[serde(default)] Option<PathBuf> = Path, Example("\"revoked.pem\"");
     }
 
     /// The section `[auth]`: client authentication.
@@ -237,7 +251,7 @@ settings! {
         password_hash: #[serde(default)] Option<String> = Hash, Example("\"$argon2id$...\"");
         /// File whose first line is the password. Subcommands that are given this configuration with --config send that
         /// password. The node requires it of clients, unless password_hash is set.
-        password_file = Path, Example("\"password\"");
+        password_file: #[serde(default)] Option<PathBuf> = Path, Example("\"password\"");
     }
 
     /// The section `[storage]`: durability and disk usage.
@@ -254,13 +268,13 @@ settings! {
         sync: SyncMode = Choice(&["always", "interval", "none"]), Preset("\"always\"");
         /// Time between flushes to disk when storage.sync is "interval".
         interval_ms: u64 = UP_TO_AN_HOUR, Preset("100");
+        /// Minimum free disk space. With less free space, the node rejects writes but still serves reads. The node preallocates
+        /// a quarter of this amount in the file store.reserve.
+        reserve_bytes: u64 = Integer(0, 1 << 50, "bytes"), Preset("268435456");
         /// If set, `replicad snapshot` can create snapshots only inside this directory. If unset, a client can create a
         /// snapshot wherever the process has write access.
         snapshot_dir: #[serde(default)] Option<PathBuf> =
             Path, Example("\"/var/backups/replicad\"");
-        /// Minimum free disk space. With less free space, the node rejects writes but still serves reads. The node preallocates
-        /// a quarter of this amount in the file store.reserve.
-        reserve_bytes: u64 = Integer(0, 1 << 50, "bytes"), Preset("268435456");
         /// Size of the storage engine's page cache. Requests are served from memory, so only checkpoints and snapshots use it.
         cache_bytes: usize = Integer(MIB, 1 << 50, "bytes"), Preset("4194304");
         #[doc = " Size of the write-ahead log, up to 8 GiB. A larger log needs fewer checkpoints, \
@@ -274,14 +288,14 @@ settings! {
     #[derive(Debug)]
     pub struct SizeLimits in "limits" {
         /// Allow clients to delete all keys with FLUSHDB and FLUSHALL. Use the same value on all nodes.
-        allow_flush = Boolean, Preset("true");
+        allow_flush: bool = Boolean, Preset("true");
         /// Allow the commands between MULTI and EXEC to use more than one key. A transaction is atomic for each key, but not
         /// across keys. Set this to false to reject transactions that might rely on atomicity across keys.
-        allow_multi_key_transactions = Boolean, Preset("true");
+        allow_multi_key_transactions: bool = Boolean, Preset("true");
         /// Resident memory of the process above which commands that add data fail with OOM. Reads, deletes and replication
         /// continue, so set it to about 70 % of the memory that the process may use, and to the same value on all nodes. Writes
         /// that replace deleted keys may exceed the limit by 20 %. 0 means no limit.
-        max_memory_bytes = Integer(0, 1 << 50, "bytes"), Preset("0");
+        max_memory_bytes: u64 = Integer(0, 1 << 50, "bytes"), Preset("0");
         /// Maximum size of a key. If you lower the limit, stored keys above it can still be read and deleted, but not written.
         max_key_bytes: usize = Integer(1, 32 * MIB, "bytes"), Preset("65536");
         /// Maximum size of a value. Command arguments other than keys and values are limited to the larger of max_key_bytes and
@@ -454,47 +468,20 @@ impl fmt::Debug for Auth {
         let shown = self.password_hash.as_ref().map(|_| "not shown");
         f.debug_struct("Auth")
             .field("password_hash", &shown)
+            .field("password_file", &self.password_file)
             .finish()
     }
 }
 
-/// The first setting of each pair is printed after the second, although its field comes earlier.
-const PRINTED_AFTER: [(&str, &str); 4] = [
-    ("tls.peers.revoked", "tls.peers.key"),
-    ("tls.clients.ca", "tls.clients.key"),
-    ("tls.clients.revoked", "tls.clients.ca"),
-    ("storage.snapshot_dir", "storage.reserve_bytes"),
-];
+fn level<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
+    let name = String::deserialize(deserializer)?;
+    level_named(name.as_bytes()).ok_or_else(|| D::Error::custom("unknown consistency level"))
+}
 
 /// All settings, in the order in which `replicad config` prints them.
-pub(super) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
-    let mut settings = declared();
-    for (moved, after) in PRINTED_AFTER {
-        let index = |key| settings.iter().position(|it| it.key == key);
-        let (from, to) = index(moved).zip(index(after)).expect("both are declared");
-        settings[from..=to].rotate_left(1);
-    }
-    settings
-});
+pub(super) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(declared);
 
 /// Returns the setting that has this key.
 pub(super) fn find(key: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|setting| setting.key == key)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sequence_fills_the_fields_in_their_released_order() {
-        let files = toml::Value::from(vec!["ca", "revoked", "cert"]);
-        let peers = PeerTlsFiles::deserialize(files.clone()).expect("the key is optional");
-        assert_eq!((peers.cert, peers.key), (Some("cert".into()), None));
-        let clients = ClientTlsFiles::deserialize(files).expect("the key is optional");
-        assert_eq!((clients.cert, clients.key), (Some("cert".into()), None));
-        let values: toml::Value = "['always', 1, 'backups', 2, 3, 4]".parse().expect("TOML");
-        let storage = Storage::deserialize(values).expect("the types match");
-        assert_eq!(storage.reserve_bytes, 2);
-    }
 }

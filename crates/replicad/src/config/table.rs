@@ -54,14 +54,13 @@ pub(super) const MAX_NODES: i64 = replica::api::MAX_NODES as i64;
 
 /// Declares the struct of each section, and the function `declared`, which lists the settings.
 ///
-/// An entry has the form `name: Type = Kind, Initial;`. An entry without a type gets no field,
-/// because a released struct cannot gain one. The reader or `ClientOptions` takes its value.
+/// An entry has the form `name: Type = Kind, Initial;`.
 macro_rules! settings {
     ($(
         $(#[$attribute:meta])*
         pub struct $section:ident in $prefix:literal {$(
             $(#[doc = $line:literal])+
-            $name:ident $(: $(#[$serde:meta])? $type:ty)? = $kind:expr, $initial:expr;
+            $name:ident: $(#[$serde:meta])? $type:ty = $kind:expr, $initial:expr;
         )+}
     )+) => {
         /// Returns all settings in the order of their declaration.
@@ -74,22 +73,14 @@ macro_rules! settings {
             },)+)+]
         }
 
-        $(settings! {
-            @struct $(#[$attribute])* $section
-            $(concat!($($line, "\n"),+) => $name $(: $(#[$serde])? $type)?;)+
-        })+
-    };
-    // A second step, because the lines of a comment cannot repeat inside an optional field.
-    (
-        @struct $(#[$attribute:meta])* $section:ident
-        $($doc:expr => $name:ident $(: $(#[$serde:meta])? $type:ty)?;)+
-    ) => {
-        $(#[$attribute])*
-        #[derive(Clone, PartialEq, Eq, Deserialize)]
-        #[serde(deny_unknown_fields)]
-        pub struct $section {
-            $($(#[doc = $doc] $(#[$serde])? pub $name: $type,)?)+
-        }
+        $(
+            $(#[$attribute])*
+            #[derive(Clone, PartialEq, Eq, Deserialize)]
+            #[serde(deny_unknown_fields)]
+            pub struct $section {
+                $($(#[doc = $line])+ $(#[$serde])? pub $name: $type,)+
+            }
+        )+
     };
 }
 pub(super) use settings;

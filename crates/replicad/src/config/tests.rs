@@ -46,8 +46,6 @@ fn the_file_that_is_printed_means_the_defaults() {
     let settings = read(&default_file()).expect("it is valid");
     assert_eq!(read(""), Ok(settings.clone()));
     assert_eq!(settings.front_end(), Limits::default());
-    let (_, options) = read::Reader::default().finish_all().expect("it is valid");
-    assert_eq!(options, ClientOptions::default());
     let transport = settings.transport().expect("no certificates are needed");
     assert_eq!(transport.limits, TransportLimits::default());
     assert_eq!(transport.timeouts, TransportTimeouts::default());

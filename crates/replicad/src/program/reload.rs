@@ -81,7 +81,7 @@ impl Reloader {
     /// them are usable.
     fn reload(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
         let settings = Settings {
-            tls: self.origin.arguments.load_as_client()?.0.tls,
+            tls: self.origin.arguments.load_as_client()?.tls,
             ..self.origin.settings.clone()
         };
         settings.check_joining()?;

@@ -6,14 +6,14 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time;
+use tokio_rustls::TlsAcceptor;
 
 use crate::backend::{Backend, NodeState};
-use crate::config::ClientOptions;
 use crate::model::password::Password;
 use crate::node::{AnyProcessNode, BeginError, NetworkOptions, ProcessStartError};
 use crate::program::reload::{Hangups, Origin, Reloader, Trusted};
 use crate::program::run::{run_to_the_end, wait_for_signal};
-use crate::server::{self, Access, ClientTls};
+use crate::server::{self, Access};
 use crate::telemetry::logs::tell;
 use crate::telemetry::metrics::{Routes, serve_routes};
 use replica_runtime::disk::{NodeDir, NodeDirError};
@@ -38,33 +38,33 @@ const MIN_INBOX_BYTES: usize = 64 << 20;
 const LATER_PEERS: usize = 8;
 
 /// The options for running one node as a process.
-#[derive(Debug, Clone)]
-pub struct StartOptions {
+pub(crate) struct StartOptions {
     /// The number of worker threads, not counting disk threads. 0 means half the number of CPUs,
     /// but at least one.
-    pub threads: usize,
+    pub(crate) threads: usize,
     /// The node's replication and storage settings.
-    pub network: NetworkOptions,
+    pub(crate) network: NetworkOptions,
     /// The options for connections to other nodes.
-    pub transport: TransportOptions,
+    pub(crate) transport: TransportOptions,
     /// Host and port to listen on for clients.
-    pub listen: String,
-    /// The TLS configuration and the password for clients.
-    pub access: Access,
+    pub(crate) listen: String,
+    /// The TLS configuration for clients.
+    pub(crate) tls: Option<TlsAcceptor>,
+    /// The password that clients must send.
+    pub(crate) password: Option<Password>,
     /// Host and port of the status page, the metrics and the health checks. `None` disables them.
-    pub metrics: Option<String>,
+    pub(crate) metrics: Option<String>,
     /// How long the node keeps serving after a stop signal, while its readiness check fails.
-    pub drain: Duration,
+    pub(crate) drain: Duration,
     /// Warnings about the configuration, which the node logs when it starts.
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     /// Whether to create a new cluster. Set this only if the cluster has never held data.
-    pub bootstrap: bool,
+    pub(crate) bootstrap: bool,
 }
 
 /// A node could not be run.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StartNodeError {
+pub(crate) enum StartNodeError {
     /// An address cannot be listened on.
     #[error("cannot listen for {what} on {address}: {cause}")]
     Bind {
@@ -93,27 +93,14 @@ pub enum StartNodeError {
 }
 
 /// Runs a node until the process receives Ctrl-C or SIGTERM. The node then completes the commands
-/// that it has received, within a time limit, and closes its store.
+/// that it has received, within a time limit, and closes its store. SIGHUP reloads the
+/// certificates from `origin`.
 ///
 /// # Errors
 /// Fails if the node cannot start or stops unexpectedly. See [`StartNodeError`].
-pub fn start(options: StartOptions) -> Result<(), StartNodeError> {
-    start_with(options, ClientOptions::default())
-}
-
-/// Runs a node like [`start`], with the given options for the commands of clients.
-///
-/// # Errors
-/// Fails if the node cannot start or stops unexpectedly. See [`StartNodeError`].
-pub fn start_with(options: StartOptions, clients: ClientOptions) -> Result<(), StartNodeError> {
-    start_from(options, clients, None, false)
-}
-
-/// Runs a node like [`start_with`]. With an `origin`, SIGHUP reloads the node's certificates.
-pub(crate) fn start_from(
+pub(crate) fn start(
     options: StartOptions,
-    clients: ClientOptions,
-    origin: Option<Origin>,
+    origin: Origin,
     exits_on_failure: bool,
 ) -> Result<(), StartNodeError> {
     let threads = match options.threads {
@@ -124,13 +111,12 @@ pub(crate) fn start_from(
         .worker_threads(threads)
         .enable_all()
         .build()?;
-    run_to_the_end(runtime, run(options, clients, origin, exits_on_failure))
+    run_to_the_end(runtime, run(options, origin, exits_on_failure))
 }
 
 async fn run(
     options: StartOptions,
-    client_options: ClientOptions,
-    origin: Option<Origin>,
+    origin: Origin,
     exits_on_failure: bool,
 ) -> Result<(), StartNodeError> {
     let StartOptions {
@@ -138,7 +124,8 @@ async fn run(
         mut network,
         mut transport,
         listen,
-        access,
+        tls,
+        password,
         metrics,
         drain,
         notes,
@@ -146,7 +133,7 @@ async fn run(
     } = options;
     let hangups = Hangups::new()?;
     fit_to_descriptors(&mut network, &transport);
-    fit_to_memory(&mut network, client_options.max_memory_bytes);
+    fit_to_memory(&mut network);
     let node = network.configs.strings.node;
     let dir = NodeDir::open(&network.data_dir, node)?;
     transport.cluster = dir.cluster();
@@ -181,19 +168,17 @@ async fn run(
     for note in notes {
         tracing::info!("configuration note: {note}");
     }
-    let client_tls = access.tls.map(|acceptor| watch::channel(acceptor.into()));
+    let client_tls = tls.map(|acceptor| watch::channel(acceptor.into()));
     let (replace_tls, client_tls) = client_tls.unzip();
-    if let Some(origin) = origin {
-        let trusted = Trusted::load(&origin.settings).map_err(std::io::Error::other)?;
-        let reloader = Reloader {
-            trusted: trusted.into(),
-            origin,
-            node: node.clone(),
-            peers: peer_tls,
-            clients: replace_tls,
-        };
-        tokio::spawn(reloader.run(hangups));
-    }
+    let trusted = Trusted::load(&origin.settings).map_err(std::io::Error::other)?;
+    let reloader = Reloader {
+        trusted: trusted.into(),
+        origin,
+        node: node.clone(),
+        peers: peer_tls,
+        clients: replace_tls,
+    };
+    tokio::spawn(reloader.run(hangups));
     // The metrics port stays open to the end, to report that the node is stopping.
     let (_watch, unwatched) = watch::channel(false);
     if let Some(watchers) = watchers {
@@ -207,8 +192,11 @@ async fn run(
     let (stop, shutdown) = watch::channel(false);
     let begins = tokio::spawn(begins);
     let served = serve(
-        (clients, client_options),
-        (client_tls, access.password),
+        clients,
+        Access {
+            tls: client_tls,
+            password,
+        },
         &node,
         delay.or(is_member.then_some(Duration::ZERO)),
         shutdown,
@@ -261,8 +249,8 @@ async fn bootstrap_alone(backend: Arc<dyn Backend>, delay: Duration) {
 
 /// Lowers the size of the inbox to a quarter of the memory limit. A node that catches up fills its
 /// inbox, and the memory limit stops only clients.
-fn fit_to_memory(network: &mut NetworkOptions, max_memory_bytes: u64) {
-    if let Ok(limit @ 1..) = usize::try_from(max_memory_bytes) {
+fn fit_to_memory(network: &mut NetworkOptions) {
+    if let Ok(limit @ 1..) = usize::try_from(network.limits.max_memory_bytes) {
         let inbox = &mut network.configs.inbox;
         inbox.bytes = inbox.bytes.min(MIN_INBOX_BYTES.max(limit / 4));
     }
@@ -295,8 +283,8 @@ async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNod
 /// Serves clients. If the node will have a cluster within `start_delay`, clients wait until it can
 /// serve them. Otherwise they are told at once that there is no cluster yet.
 fn serve(
-    (clients, options): (TcpListener, ClientOptions),
-    access: (Option<watch::Receiver<ClientTls>>, Option<Password>),
+    clients: TcpListener,
+    access: Access,
     node: &AnyProcessNode,
     start_delay: Option<Duration>,
     shutdown: watch::Receiver<bool>,
@@ -316,7 +304,7 @@ fn serve(
             () = server::stopped(&mut stopping) => {}
         }
         let backend: Arc<dyn Backend> = node.backend();
-        server::serve_reloadable(clients, backend, access, options, shutdown).await;
+        server::serve(clients, backend, access, shutdown).await;
     })
 }
 

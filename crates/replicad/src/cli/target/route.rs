@@ -124,7 +124,7 @@ impl Configured {
             config: Some(path),
             ..ConfigArgs::default()
         };
-        let (settings, password_file) = arguments.load_as_client()?;
+        let settings = arguments.load_as_client()?;
         let listen = &settings.listen.clients;
         let local = if !is_wildcard(listen) {
             listen.clone()
@@ -151,7 +151,7 @@ impl Configured {
             },
             revoked: peers.revoked.filter(|_| has_one_certificate),
             name: has_one_certificate.then_some(name),
-            password_file,
+            password_file: settings.auth.password_file,
         })
     }
 }

@@ -48,12 +48,12 @@ fn flush_deletes_every_type_on_every_page() {
 }
 
 #[test]
-fn flush_and_keys_are_refused_where_they_are_forbidden_or_would_be_incomplete() {
-    let options = ClientOptions {
+fn flush_is_refused_where_it_is_forbidden_or_would_be_incomplete() {
+    let limits = Limits {
         allow_flush: false,
-        ..ClientOptions::default()
+        ..Limits::default()
     };
-    let mut c = Real::replica_with(Limits::default(), options);
+    let mut c = Real::replica_with(limits);
     c.script("FLUSHALL => -ERR FLUSHALL is not allowed, because limits.allow_flush is false");
     let mut c = Connection::new();
     c.script("SET k v => OK; FLUSHDB x => -ERR syntax error; FLUSHDB SYNC SYNC => -ERR syntax");

@@ -32,12 +32,12 @@ pub(super) type Real = Connection<Stepped<Register>>;
 impl Real {
     /// Connects to a replica of every key.
     pub(super) fn replica() -> Self {
-        Self::replica_with(Limits::default(), ClientOptions::default())
+        Self::replica_with(Limits::default())
     }
 
-    pub(super) fn replica_with(limits: Limits, options: ClientOptions) -> Self {
+    pub(super) fn replica_with(limits: Limits) -> Self {
         let node = Stepped::new(ConflictPolicy::Hybrid, 3, limits);
-        Self::to(node.with_stopped_clock(), None, options)
+        Self::to(node.with_stopped_clock(), None)
     }
 
     /// Connects to a node that stores no key and forwards every command.
@@ -50,7 +50,7 @@ impl Real {
                 .partitions()
                 .all(|it| !placement.owners(it).contains(&id))
         );
-        Self::to(node.with_stopped_clock(), None, ClientOptions::default())
+        Self::to(node.with_stopped_clock(), None)
     }
 
     /// Connects to a replica and to a forwarder, each in its own cluster.

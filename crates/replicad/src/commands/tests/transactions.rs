@@ -71,7 +71,7 @@ fn a_transaction_is_bounded_in_commands_and_bytes() {
         (Limits { max_unfinished_bytes: 100_000, ..limits() }, &large, "-TRYAGAIN"),
     ];
     for (limits, line, error) in cases {
-        let mut c = Real::replica_with(limits, ClientOptions::default());
+        let mut c = Real::replica_with(limits);
         let script =
             format!("MULTI => OK; {line} => QUEUED; {line} => {error}; EXEC => -EXECABORT");
         c.script(&script);
@@ -86,7 +86,7 @@ fn the_reply_of_a_transaction_is_bounded() {
         max_reply_bytes: 5,
         ..Limits::default()
     };
-    let mut c = Real::replica_with(limits, ClientOptions::default());
+    let mut c = Real::replica_with(limits);
     c.script("MSET a 123 b 456 => OK");
     let reply = text(&c.transaction(&["GET a", "GET b"]));
     assert!(
@@ -104,7 +104,7 @@ fn a_transaction_that_reads_many_small_members_stays_within_the_reply_limit() {
             max_reply_bytes: LIMIT,
             ..Limits::default()
         };
-        let mut c = Real::replica_with(limits, ClientOptions::default());
+        let mut c = Real::replica_with(limits);
         let mut lines = Vec::new();
         for key in 0..keys {
             c.run(&format!("SADD {key} {members}"));
@@ -134,22 +134,22 @@ fn the_keys_of_a_transaction_count_with_their_memory_only_under_a_memory_limit()
         ..Limits::default()
     };
     for (max_memory_bytes, reply) in [(0, "QUEUED"), (1 << 40, "-ERR the transaction is over")] {
-        let options = ClientOptions {
+        let limits = Limits {
             max_memory_bytes,
-            ..ClientOptions::default()
+            ..limits.clone()
         };
         let script = format!("MULTI => OK; EXISTS{} => {reply}", " k".repeat(1_000));
-        Real::replica_with(limits.clone(), options).script(&script);
+        Real::replica_with(limits).script(&script);
     }
 }
 
 #[test]
 fn a_setting_refuses_transactions_that_span_keys() {
-    let options = ClientOptions {
+    let limits = Limits {
         allow_multi_key_transactions: false,
-        ..ClientOptions::default()
+        ..Limits::default()
     };
-    let mut c = Real::replica_with(Limits::default(), options);
+    let mut c = Real::replica_with(limits);
     for line in ["GET b", "MSET a 1 b 2", "FLUSHDB"] {
         c.script(&format!(
             "MULTI => OK; INCR a => QUEUED; {line} => -ERR a transaction may use only one key

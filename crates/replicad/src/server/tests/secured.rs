@@ -7,7 +7,7 @@ use replica_runtime::net::tls::{Trust, client_facing, for_clients};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_rustls::{TlsAcceptor, TlsConnector, client::TlsStream};
 
 /// A server's certificate for `localhost`, and how it is trusted.
 fn certificate() -> (TlsAcceptor, TlsConnector) {
@@ -34,7 +34,7 @@ fn certificate() -> (TlsAcceptor, TlsConnector) {
 
 async fn secured(limits: Limits, password: Option<Password>) -> (Served, TlsConnector) {
     let (acceptor, connector) = certificate();
-    let tls = Some(acceptor);
+    let tls = Some(watch::channel(acceptor.into()).1);
     (
         Served::guarded(limits, Access { tls, password }).await,
         connector,
@@ -115,7 +115,7 @@ async fn a_client_whose_certificate_is_revoked_gets_no_answer() {
     };
     let tls = client_facing(&node.certificate, &node.key, Some(trust)).expect("they fit");
     let access = Access {
-        tls: Some(tls.into()),
+        tls: Some(watch::channel(TlsAcceptor::from(tls).into()).1),
         password: None,
     };
     let served = Served::guarded(Limits::default(), access).await;
