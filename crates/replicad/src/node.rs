@@ -35,7 +35,6 @@ pub mod wire;
 pub use data_dir::DataDirError;
 pub use local::{LocalCluster, StartError};
 pub use options::{NetworkOptions, SpaceConfigs};
-pub(crate) use process_node::AnyProcessNode;
 pub use process_node::{ProcessNode, ProcessStartError};
 pub use replica_runtime::cluster::{ClusterStanding, Offer};
 pub use replica_runtime::disk::StoreSettings;

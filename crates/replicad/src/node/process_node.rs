@@ -1,14 +1,12 @@
 //! Starts and stops one node of a cluster of processes.
 
 use replica::policies::register::Register;
-use replica::{Lww, MultiValue, NodeId};
+use replica::{MultiValue, NodeId};
 use replica_runtime::cluster::StoreTerms;
 use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::host::{BeginError, Directory};
 use replica_runtime::net::listen;
 use replica_runtime::net::tcp::{TcpTransport, TransportError, TransportOptions};
-use std::any::TypeId;
-use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,7 +18,7 @@ use super::options::NetworkOptions;
 use super::overview::overview;
 use super::scrape::scrape;
 use crate::backend::{Backend, BoxFuture, Membership, NodeState};
-use crate::model::policies::StringPolicy;
+use crate::model::policies::StringPolicy as _;
 use crate::telemetry::logs::shown;
 use crate::telemetry::metrics::Watched;
 use crate::telemetry::page::Page;
@@ -38,52 +36,12 @@ pub enum ProcessStartError {
 }
 
 /// A handle to one node that reaches its peers over TCP. Clones refer to the same node.
-///
-/// `S` resolves concurrent writes to strings: [`Lww`] keeps the last write, and [`MultiValue`]
-/// keeps all of them.
-pub struct ProcessNode<S: StringPolicy> {
+#[derive(Clone)]
+pub struct ProcessNode {
     network: Arc<Network>,
-    policy: PhantomData<fn() -> S>,
 }
 
-/// A node with either policy for strings. Only [`ProcessNode::start`] depends on the type parameter,
-/// so the code that runs a node is compiled once.
-pub(crate) type AnyProcessNode = ProcessNode<Lww>;
-
-impl AnyProcessNode {
-    /// Starts a node like [`ProcessNode::start`], with the policy that `options` name.
-    pub(crate) async fn start_configured(
-        options: NetworkOptions,
-        transport: TransportOptions,
-        dir: NodeDir,
-        bootstrap: bool,
-    ) -> Result<(Self, BoxFuture<Result<(), BeginError>>), ProcessStartError> {
-        let new_network = if MultiValue::serves(options.conflict) {
-            Network::new::<MultiValue>
-        } else {
-            Network::new::<Register>
-        };
-        Self::start_with(new_network, options, transport, dir, bootstrap).await
-    }
-
-    /// Returns the status page, which shows the cluster as this node sees it.
-    pub(crate) fn page(&self) -> Page {
-        let node = self.clone();
-        Page::new(move || {
-            let node = node.clone();
-            Box::pin(
-                async move { overview(&*node.backend(), node.network.rows().await, false).await },
-            )
-        })
-    }
-
-    /// Replaces the values of [`NetworkOptions::expiries`].
-    pub(crate) fn set_expiries(&self, expiries: Vec<(&'static str, u64)>) {
-        self.network.expiries.send_replace(expiries);
-    }
-}
-
-impl<S: StringPolicy> ProcessNode<S> {
+impl ProcessNode {
     /// Connects to the other nodes, and returns the node and a future that starts it. The node
     /// rejects requests until that future completes. If `bootstrap` is set, the node proposes to
     /// its peers that they form a new cluster.
@@ -98,28 +56,6 @@ impl<S: StringPolicy> ProcessNode<S> {
     /// Fails if the peer address cannot be bound, or if the options contradict each other or the
     /// stored data.
     pub async fn start(
-        options: NetworkOptions,
-        transport: TransportOptions,
-        dir: NodeDir,
-        bootstrap: bool,
-    ) -> Result<
-        (
-            Self,
-            impl Future<Output = Result<(), BeginError>> + Send + use<S>,
-        ),
-        ProcessStartError,
-    > {
-        // `Register` extends `Lww` and shares its formats.
-        let new_network = if TypeId::of::<S>() == TypeId::of::<Lww>() {
-            Network::new::<Register>
-        } else {
-            Network::new::<S>
-        };
-        Self::start_with(new_network, options, transport, dir, bootstrap).await
-    }
-
-    async fn start_with(
-        new_network: fn(NetworkOptions, Vec<NodeId>, Directory, usize) -> Arc<Network>,
         mut options: NetworkOptions,
         mut transport: TransportOptions,
         mut dir: NodeDir,
@@ -142,19 +78,33 @@ impl<S: StringPolicy> ProcessNode<S> {
         transport.terms = Some(terms);
         let frame_bytes = transport.limits.max_frame_bytes;
         let home = Directory::new(dir, options.store, options.configs.keyspaces());
+        let new_network = if MultiValue::serves(options.conflict) {
+            Network::new::<MultiValue>
+        } else {
+            Network::new::<Register>
+        };
         let network = new_network(options, peers, home, frame_bytes);
         let transport = Arc::new(connect(&network, transport, advertised).await?);
         network.transport.get_or_init(|| Arc::clone(&transport));
         network.host.connect(transport);
         let begins = begin(Arc::clone(&network), bootstrap, joined_at, frame_bytes);
-        Ok((Self::of(network), Box::pin(begins)))
+        Ok((Self { network }, Box::pin(begins)))
     }
 
-    const fn of(network: Arc<Network>) -> Self {
-        Self {
-            network,
-            policy: PhantomData,
-        }
+    /// Returns the status page, which shows the cluster as this node sees it.
+    pub(crate) fn page(&self) -> Page {
+        let node = self.clone();
+        Page::new(move || {
+            let node = node.clone();
+            Box::pin(
+                async move { overview(&*node.backend(), node.network.rows().await, false).await },
+            )
+        })
+    }
+
+    /// Replaces the values of [`NetworkOptions::expiries`].
+    pub(crate) fn set_expiries(&self, expiries: Vec<(&'static str, u64)>) {
+        self.network.expiries.send_replace(expiries);
     }
 
     /// Returns the ID of the node.
@@ -286,7 +236,7 @@ async fn report_oversized_key(network: Arc<Network>, limit: usize) {
     }
 }
 
-impl<S: StringPolicy> Watched for ProcessNode<S> {
+impl Watched for ProcessNode {
     fn figures(&self) -> BoxFuture<String> {
         let network = Arc::clone(&self.network);
         Box::pin(async move { scrape(&network).await })
@@ -320,13 +270,7 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
     }
 }
 
-impl<S: StringPolicy> Clone for ProcessNode<S> {
-    fn clone(&self) -> Self {
-        Self::of(Arc::clone(&self.network))
-    }
-}
-
-impl<S: StringPolicy> std::fmt::Debug for ProcessNode<S> {
+impl std::fmt::Debug for ProcessNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ProcessNode")
             .field("node", &self.network.host.node())

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::config::{ConfigArgs, Settings};
 use crate::model::lock;
-use crate::node::AnyProcessNode;
+use crate::node::ProcessNode;
 use crate::server::ClientTls;
 
 /// The settings of a running node, and where they came from.
@@ -21,7 +21,7 @@ pub(crate) struct Origin {
 /// Replaces the certificates that a node's ports use.
 pub(super) struct Reloader {
     pub(super) origin: Origin,
-    pub(super) node: AnyProcessNode,
+    pub(super) node: ProcessNode,
     pub(super) peers: Option<PeerTls>,
     pub(super) clients: Option<watch::Sender<ClientTls>>,
     pub(super) trusted: Mutex<Trusted>,

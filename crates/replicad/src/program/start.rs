@@ -10,7 +10,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::backend::{Backend, NodeState};
 use crate::model::password::Password;
-use crate::node::{AnyProcessNode, BeginError, NetworkOptions, ProcessStartError};
+use crate::node::{BeginError, NetworkOptions, ProcessNode, ProcessStartError};
 use crate::program::reload::{Hangups, Origin, Reloader, Trusted};
 use crate::program::run::{run_to_the_end, wait_for_signal};
 use crate::server::{self, Access};
@@ -153,8 +153,7 @@ async fn run(
     let delay = (bootstrap && is_alone && !is_member)
         .then(|| transport.timeouts.reconnect_max + transport.timeouts.heartbeat);
     let proposes = bootstrap && delay.is_none();
-    let (node, begins) =
-        AnyProcessNode::start_configured(network, transport, dir, proposes).await?;
+    let (node, begins) = ProcessNode::start(network, transport, dir, proposes).await?;
     if let Some(delay) = delay {
         tokio::spawn(bootstrap_alone(node.backend(), delay));
     }
@@ -212,7 +211,7 @@ async fn run(
 
 /// Reports the node as not ready for `drain`, and then stops its server and the node.
 async fn shut_down(
-    node: &AnyProcessNode,
+    node: &ProcessNode,
     drain: Duration,
     stop: &watch::Sender<bool>,
     served: JoinHandle<()>,
@@ -285,7 +284,7 @@ async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNod
 fn serve(
     clients: TcpListener,
     access: Access,
-    node: &AnyProcessNode,
+    node: &ProcessNode,
     start_delay: Option<Duration>,
     shutdown: watch::Receiver<bool>,
 ) -> JoinHandle<()> {
@@ -311,7 +310,7 @@ fn serve(
 /// Completes when the node cannot begin, has ended by itself, or optionally has lost its storage.
 async fn failure(
     begins: JoinHandle<Result<(), BeginError>>,
-    node: &AnyProcessNode,
+    node: &ProcessNode,
     includes_storage: bool,
 ) -> StartNodeError {
     match begins.await {
@@ -331,13 +330,7 @@ async fn failure(
     }
 }
 
-fn announce(
-    node: &AnyProcessNode,
-    clients: &str,
-    peers: &str,
-    metrics: Option<&str>,
-    begins: bool,
-) {
+fn announce(node: &ProcessNode, clients: &str, peers: &str, metrics: Option<&str>, begins: bool) {
     let version = env!("CARGO_PKG_VERSION");
     tell(format_args!(
         "replicad {version}: {} with data in {}",

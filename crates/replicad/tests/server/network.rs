@@ -11,6 +11,7 @@ use bytes::Bytes;
 use cluster::{InProcessCluster, PATIENCE};
 use replica::{Level, NodeId, RequestError};
 use replicad::backend::{AdminError, NodeState};
+use replicad::metrics::Watched as _;
 use replicad::policies::{RecordReply, RecordStep};
 use replicad::storage::{Standing, SyncPolicy};
 use replicad::store::{
@@ -172,11 +173,11 @@ async fn stopped_node_reports_its_end_and_is_unhealthy() {
     let mut ended = Box::pin(node.ended());
     let early = tokio::time::timeout(Duration::from_millis(10), ended.as_mut()).await;
     assert!(early.is_err(), "it runs");
-    assert!(node.is_healthy());
+    assert!(node.health().is_ok());
     node.stop().await;
     ended.await;
     assert_eq!(node.state(), NodeState::Failed);
-    assert!(!node.is_healthy(), "nobody has said that it is to stop");
+    assert!(node.health().is_err(), "nobody has said that it is to stop");
     cluster.stop_all().await;
 }
 

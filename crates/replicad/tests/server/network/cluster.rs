@@ -1,14 +1,13 @@
 //! A cluster whose nodes run inside the test process, so that a test can call their backends.
 
 use bytes::Bytes;
-use replica::{ClockKind, Config, Level, Lww, MultiValue, NodeId, RequestError};
+use replica::{ClockKind, Config, Level, NodeId, RequestError};
 use replica_runtime::cluster::JoinError;
 use replica_runtime::net::certificates::{Authority, make_authority};
 use replica_runtime::net::tcp;
 use replica_runtime::net::tls::{PeerTls, Trust};
-use replicad::backend::{Backend, NodeState};
+use replicad::backend::NodeState;
 use replicad::limits::Limits;
-use replicad::metrics::Watched as _;
 use replicad::node::{InboxLimits, NetworkOptions, ProcessNode, SpaceConfigs, StoreSettings};
 use replicad::storage::{NodeDir, Standing, SyncPolicy};
 use replicad::store::{ConflictPolicy, Operation, StoreAnswer, StoreRequest};
@@ -33,78 +32,6 @@ impl Handler for Deaf {
     fn reachable(&self, _: NodeId, _: bool) {}
 }
 
-/// A node of either kind of strings.
-pub(crate) enum Running {
-    Lww(ProcessNode<Lww>),
-    Siblings(ProcessNode<MultiValue>),
-}
-
-impl Running {
-    pub(crate) fn backend(&self) -> Arc<dyn Backend> {
-        match self {
-            Self::Lww(node) => node.backend(),
-            Self::Siblings(node) => node.backend(),
-        }
-    }
-
-    pub(crate) fn state(&self) -> NodeState {
-        match self {
-            Self::Lww(node) => node.state(),
-            Self::Siblings(node) => node.state(),
-        }
-    }
-
-    pub(crate) fn is_healthy(&self) -> bool {
-        match self {
-            Self::Lww(node) => node.health().is_ok(),
-            Self::Siblings(node) => node.health().is_ok(),
-        }
-    }
-
-    pub(crate) fn is_ready(&self) -> bool {
-        match self {
-            Self::Lww(node) => node.readiness().is_ok(),
-            Self::Siblings(node) => node.readiness().is_ok(),
-        }
-    }
-
-    pub(crate) fn id(&self) -> NodeId {
-        match self {
-            Self::Lww(node) => node.id(),
-            Self::Siblings(node) => node.id(),
-        }
-    }
-
-    pub(crate) fn suspects(&self, peer: NodeId) -> bool {
-        match self {
-            Self::Lww(node) => node.suspects(peer),
-            Self::Siblings(node) => node.suspects(peer),
-        }
-    }
-
-    pub(crate) fn invalid_messages(&self) -> u64 {
-        match self {
-            Self::Lww(node) => node.invalid_messages(),
-            Self::Siblings(node) => node.invalid_messages(),
-        }
-    }
-
-    /// Completes when the node has ended.
-    pub(crate) async fn ended(&self) {
-        match self {
-            Self::Lww(node) => node.ended().await,
-            Self::Siblings(node) => node.ended().await,
-        }
-    }
-
-    pub(crate) async fn stop(&self) {
-        match self {
-            Self::Lww(node) => node.stop().await,
-            Self::Siblings(node) => node.stop().await,
-        }
-    }
-}
-
 type Configure = Box<dyn Fn(&mut NetworkOptions) + Send + Sync>;
 
 pub(crate) struct InProcessCluster {
@@ -117,7 +44,7 @@ pub(crate) struct InProcessCluster {
     later: BTreeMap<u32, String>,
     tls: BTreeMap<u32, PeerTls>,
     configure: Configure,
-    nodes: BTreeMap<u32, Running>,
+    nodes: BTreeMap<u32, ProcessNode>,
     /// Where a node finds another, if not at its own address.
     routes: BTreeMap<(u32, u32), String>,
     /// How long connections are kept of which nothing is heard.
@@ -239,20 +166,9 @@ impl InProcessCluster {
         let dir = NodeDir::open(&options.data_dir, NodeId(node)).expect("its own directory");
         let mut transport = self.transport(node);
         transport.cluster = dir.cluster();
-        let running = match options.conflict {
-            ConflictPolicy::Siblings => {
-                let started = ProcessNode::start(options, transport, dir, bootstrap).await;
-                let (node, begins) = started.expect("it starts");
-                tokio::spawn(async move { begins.await.expect("it begins") });
-                Running::Siblings(node)
-            }
-            _ => {
-                let started = ProcessNode::start(options, transport, dir, bootstrap).await;
-                let (node, begins) = started.expect("it starts");
-                tokio::spawn(async move { begins.await.expect("it begins") });
-                Running::Lww(node)
-            }
-        };
+        let started = ProcessNode::start(options, transport, dir, bootstrap).await;
+        let (running, begins) = started.expect("it starts");
+        tokio::spawn(async move { begins.await.expect("it begins") });
         self.nodes.insert(node, running);
     }
 
@@ -264,7 +180,7 @@ impl InProcessCluster {
         let dir = open();
         let mut transport = self.transport(node);
         transport.cluster = dir.cluster();
-        let started = ProcessNode::<Lww>::start(options.clone(), transport, dir, false).await;
+        let started = ProcessNode::start(options.clone(), transport, dir, false).await;
         let (running, begins) = started.expect("it starts");
         let stopped = async {
             tokio::time::sleep(after).await;
@@ -329,11 +245,11 @@ impl InProcessCluster {
         self.directory.path().join(format!("node-{node}"))
     }
 
-    pub(crate) fn node(&self, node: u32) -> &Running {
+    pub(crate) fn node(&self, node: u32) -> &ProcessNode {
         &self.nodes[&node]
     }
 
-    pub(crate) fn running(&self) -> impl Iterator<Item = &Running> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = &ProcessNode> {
         self.nodes.values()
     }
 

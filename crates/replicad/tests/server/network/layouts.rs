@@ -5,6 +5,7 @@ use replica::{Level, NodeId};
 use replica_runtime::cluster::JoinError;
 use replicad::backend::verification::Verdict;
 use replicad::backend::{AdminError, Backend, Membership};
+use replicad::metrics::Watched as _;
 use replicad::node::NetworkOptions;
 use replicad::policies::{RecordReply, RecordStep};
 use replicad::store::{Operation, StoreRequest};
@@ -183,7 +184,7 @@ async fn one_node_grows_to_three_under_load_and_a_wiped_member_rejoins() {
     cluster.start(2).await;
     cluster.start(3).await;
     until(Instant::now() + PATIENCE, || {
-        cluster.running().all(|node| node.is_ready())
+        cluster.running().all(|node| node.readiness().is_ok())
     })
     .await;
     check_data(&cluster, 2).await;
@@ -218,7 +219,7 @@ async fn three_nodes_grow_to_four_and_shrink_under_load() {
     load.finish(&cluster, 1).await;
     let note = membership(&cluster, 1).await;
     assert_eq!(note, Some(Membership::Removed));
-    assert!(!cluster.node(1).is_ready());
+    assert!(cluster.node(1).readiness().is_err());
     assert_eq!(first.key_count(), Ok(0));
     cluster.stop(1).await;
     cluster.remove_everything(1);
