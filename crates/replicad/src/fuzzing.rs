@@ -1,8 +1,5 @@
 //! The bodies of this crate's fuzz targets. Each function takes arbitrary bytes and panics if it
 //! finds a bug. A test can therefore replay saved inputs without the fuzzer.
-//!
-//! Every function here is generic or `#[inline]`, so only a crate that calls it generates its code.
-//! Otherwise each release build would compile a second copy of the nodes and of the connection.
 
 use bytes::{Bytes, BytesMut};
 use redis_protocol::{resp2, resp3};
@@ -31,7 +28,6 @@ use replica_runtime::net::tcp::check_first_frame;
 ///
 /// Checks that the remaining bytes yield the same commands whole and in chunks, and that no command
 /// has too many arguments.
-#[inline]
 pub fn client(input: &[u8]) {
     let Some((piece, bytes)) = input.split_first() else {
         return;
@@ -48,7 +44,6 @@ pub fn client(input: &[u8]) {
 }
 
 /// Returns limits that short inputs can exceed.
-#[inline]
 fn small_limits() -> Limits {
     Limits {
         max_key_bytes: 64,
@@ -63,7 +58,6 @@ fn small_limits() -> Limits {
 }
 
 /// The commands in a stream that arrives in pieces, and how it ends.
-#[inline]
 fn admitted(
     bytes: &[u8],
     piece: usize,
@@ -90,7 +84,6 @@ fn admitted(
 ///
 /// Checks that each command gets one reply in the negotiated protocol version, and that the
 /// replicas keep their invariants.
-#[inline]
 pub fn commands(input: &[u8]) {
     let Some((first, bytes)) = input.split_first() else {
         return;
@@ -140,7 +133,6 @@ fn commands_of<S: StringPolicy>(conflict: ConflictPolicy, owners: u32, bytes: &[
 }
 
 /// Returns all replies of a node to these bytes.
-#[inline]
 fn replies(backend: Arc<dyn Backend>, bytes: &[u8]) -> Vec<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -157,7 +149,6 @@ fn replies(backend: Arc<dyn Backend>, bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the protocol version of a command's reply. HELLO and RESET can change it.
-#[inline]
 fn protocol_behind(words: &[Bytes], before: Protocol, reply: &[u8]) -> Protocol {
     let is = |at: usize, text: &str| {
         let word = words.get(at);
@@ -179,7 +170,6 @@ fn protocol_behind(words: &[Bytes], before: Protocol, reply: &[u8]) -> Protocol 
 }
 
 /// Skips one reply and returns the remaining bytes.
-#[inline]
 fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
     let length = match protocol {
         Protocol::Resp2 => resp2::decode::decode(bytes).map(|read| read.map(|(_, length)| length)),
@@ -199,7 +189,6 @@ fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
 ///
 /// If the remaining bytes decode as a message, checks that it survives an encoding round trip, with
 /// and without copying its values. A node that receives it must keep its invariants.
-#[inline]
 pub fn peer(input: &[u8]) {
     check_first_frame(input.get(1..).unwrap_or_default());
     match input.split_first() {

@@ -23,6 +23,7 @@ mod scrape;
 mod snapshots;
 mod spaces;
 mod status;
+#[cfg(feature = "fuzzing")]
 pub(crate) mod stepped;
 mod summary;
 #[cfg(test)]

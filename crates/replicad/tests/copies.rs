@@ -12,10 +12,11 @@ use replica::protocol::{
     SyncAnswer,
 };
 use replica::{Command, Config, Level, Lww, MultiValue, NodeId, Outcome, Request};
+use replica_runtime::net::tcp::{OWN_BUFFER_BYTES, TcpTransport, TransportOptions};
+use replica_runtime::net::{Frame, Handler};
 use replicad::node::wire::{KeyspaceMessage, PeerMessage};
 use replicad::policies::{Records, StorePolicy as _, StringPolicy};
 use replicad::store::{Operation, StoreAnswer, StoreRequest};
-use replicad::transport::{Frame, Handler, OWN_BUFFER_BYTES, Transport, TransportOptions};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -218,7 +219,7 @@ fn read_of(lengths: &[usize]) -> (Vec<Bytes>, Bytes) {
     let message = wire::<Lww>(sync_answer::<Lww>(&large));
     let frame = message.frame();
     for value in &large {
-        let is_long = value.len() >= replicad::transport::LEAST_PIECE_BYTES;
+        let is_long = value.len() >= replica_runtime::net::LEAST_PIECE_BYTES;
         assert_eq!(is_piece(value, &frame), is_long, "{} bytes", value.len());
     }
     let received = frame.into_bytes();
@@ -272,7 +273,7 @@ async fn until(mut is_so: impl FnMut() -> bool) {
 }
 
 /// Three transports that have found each other, and what arrives at each.
-async fn connected() -> Vec<(Transport, Arc<Inbox>)> {
+async fn connected() -> Vec<(TcpTransport, Arc<Inbox>)> {
     let mut listeners = Vec::new();
     for _ in 0..3 {
         listeners.push(TcpListener::bind("127.0.0.1:0").await.expect("a port"));
@@ -288,11 +289,11 @@ async fn connected() -> Vec<(Transport, Arc<Inbox>)> {
         let options = TransportOptions::new(*node, "copies", "", peers.collect());
         let inbox = Arc::new(Inbox::default());
         let handler = Arc::clone(&inbox) as Arc<dyn Handler>;
-        let transport = Transport::start_on(listener, options, handler).expect("it starts");
+        let transport = TcpTransport::start_on(listener, options, handler).expect("it starts");
         all.push((transport, inbox));
     }
     until(|| {
-        let reached = |transport: &Transport| {
+        let reached = |transport: &TcpTransport| {
             let mut peers = transport.peers();
             peers.all(|(peer, _)| transport.is_reachable(peer))
         };

@@ -34,12 +34,14 @@ pub(super) struct View<'a> {
 pub(super) enum Clock {
     System,
     /// A fixed time in milliseconds since the Unix epoch.
+    #[cfg(feature = "fuzzing")]
     At(u64),
 }
 
 impl Clock {
     fn unix_ms(self) -> u64 {
         match self {
+            #[cfg(feature = "fuzzing")]
             Self::At(unix_ms) => unix_ms,
             Self::System => now_ms(),
         }

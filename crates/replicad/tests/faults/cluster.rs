@@ -4,7 +4,7 @@ mod network;
 
 use redis::{Cmd, Connection, FromRedisValue, RedisResult};
 use replica::NodeId;
-use replicad::certificates::{self, Authority};
+use replica_runtime::net::certificates::{self, Authority};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;

@@ -10,8 +10,9 @@ use redis::Value;
 use replica::api::{PartitionId, incarnation};
 use replica::protocol::{Envelope, Header, Message, NodeMessage};
 use replica::{Lww, NodeId};
+use replica_runtime::net::Handler;
+use replica_runtime::net::tcp::{TcpTransport, TransportOptions};
 use replicad::node::wire::{KeyspaceMessage, PeerMessage};
-use replicad::transport::{Handler, Transport, TransportOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -59,7 +60,7 @@ impl Handler for Heard {
 struct Liar {
     others: [u32; 2],
     runtime: tokio::runtime::Runtime,
-    transport: Transport,
+    transport: TcpTransport,
     heard: Arc<Heard>,
     rng: ChaCha8Rng,
 }
@@ -80,7 +81,7 @@ impl Liar {
         let options = TransportOptions::new(NodeId(node), "replicad", listen, peers);
         let heard = Arc::new(Heard::default());
         let handler: Arc<dyn Handler> = heard.clone();
-        let transport = runtime.block_on(Transport::start(options, handler));
+        let transport = runtime.block_on(TcpTransport::start(options, handler));
         let liar = Self {
             others,
             transport: transport.expect("the address is free"),

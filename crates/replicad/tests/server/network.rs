@@ -10,10 +10,10 @@ mod steps;
 use bytes::Bytes;
 use cluster::{InProcessCluster, PATIENCE};
 use replica::{Level, NodeId, RequestError};
+use replica_runtime::disk::{Standing, SyncPolicy};
 use replicad::backend::{AdminError, NodeState};
 use replicad::metrics::Watched as _;
 use replicad::policies::{RecordReply, RecordStep};
-use replicad::storage::{Standing, SyncPolicy};
 use replicad::store::{
     ConflictPolicy, KeyPage, Operation, Space, StoreAnswer, StoreRequest, StoreSession,
 };

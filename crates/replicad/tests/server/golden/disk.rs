@@ -9,12 +9,13 @@ use replica::protocol::{Node, Now};
 use replica::storage::{Table, WriteBatch};
 use replica::{Command, Level};
 use replica::{Config, Lww, MultiValue, NodeId, Request};
-use replicad::node::Offer;
-use replicad::storage::{
-    ClusterId, NodeDir, Space, Store, StoreOptions, StoreOwner, SyncPolicy, read_snapshot_manifest,
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::cluster::StoreTerms;
+use replica_runtime::disk::{
+    NodeDir, Space, Store, StoreOptions, StoreOwner, SyncPolicy, read_snapshot_manifest,
 };
+use replicad::node::Offer;
 use replicad::store::ConflictPolicy;
-use replicad::terms::StoreTerms;
 use std::fs;
 use std::path::Path;
 

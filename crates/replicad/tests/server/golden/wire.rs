@@ -8,13 +8,13 @@ use replica::protocol::{
     Envelope, Extent, Message, MessageOf, NodeMessage, StoreListing, SyncAnswer,
 };
 use replica::{Command, Level, Lww, MultiValue, NodeId, Outcome, Policy, Request, RequestError};
+use replica_runtime::cluster::ClusterId;
+use replicad::backend::verification::{NodeVerification, PartitionSum, StoreVerdict};
 use replicad::backend::{Lack, NodeState, NodeStatus};
 use replicad::node::wire::{KeyspaceMessage, PeerMessage, RequestName};
 use replicad::node::{ClusterStanding, Offer, StatusMessage};
 use replicad::policies::{Records, StringPolicy};
-use replicad::storage::ClusterId;
 use replicad::store::Space;
-use replicad::verification::{NodeVerification, PartitionSum, StoreVerdict};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -549,7 +549,7 @@ fn messages_between_nodes_match_their_golden_bytes() {
     let mut rows_of_all = rows(all);
     rows_of_all.extend(rows(of_strings::<MultiValue>("siblings")));
     // Later versions that talk to this one only add rows.
-    let file = format!("wire-{}.txt", replicad::transport::VERSIONS.min);
+    let file = format!("wire-{}.txt", replica_runtime::net::tcp::VERSIONS.min);
     files::check_none_changed(&file, &rows_of_all);
     files::check(&file, &rows_of_all);
 }

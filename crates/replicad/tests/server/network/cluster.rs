@@ -3,15 +3,16 @@
 use bytes::Bytes;
 use replica::{ClockKind, Config, Level, NodeId, RequestError};
 use replica_runtime::cluster::JoinError;
+use replica_runtime::disk::{NodeDir, Standing, SyncPolicy};
+use replica_runtime::net::Handler;
 use replica_runtime::net::certificates::{Authority, make_authority};
 use replica_runtime::net::tcp;
+use replica_runtime::net::tcp::{TcpTransport, TransportOptions, TransportTimeouts};
 use replica_runtime::net::tls::{PeerTls, Trust};
 use replicad::backend::NodeState;
 use replicad::limits::Limits;
 use replicad::node::{InboxLimits, NetworkOptions, ProcessNode, SpaceConfigs, StoreSettings};
-use replicad::storage::{NodeDir, Standing, SyncPolicy};
 use replicad::store::{ConflictPolicy, Operation, StoreAnswer, StoreRequest};
-use replicad::transport::{Handler, Transport, TransportOptions, TransportTimeouts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -344,7 +345,7 @@ impl InProcessCluster {
         let to = NodeId(to);
         let peers = vec![(to, self.peers[&to].clone())];
         let options = TransportOptions::new(NodeId(from), "test", "127.0.0.1:0", peers);
-        let transport = Transport::start(options, Arc::new(Deaf))
+        let transport = TcpTransport::start(options, Arc::new(Deaf))
             .await
             .expect("it starts");
         let deadline = Instant::now() + PATIENCE;

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use replica::NodeId;
 use replica::policies::register::{DeadlineCondition, Expiry, Step};
+use replica_runtime::disk::restore_snapshot;
 use replicad::backend::NodeState;
 use replicad::backend::verification::StoreVerdict;
 use replicad::policies::{RecordReply, RecordStep};
-use replicad::storage::restore_snapshot;
 use replicad::store::{ConflictPolicy, Operation, StepError, StepRequest, StepResults, Steps};
 use std::time::Instant;
 

@@ -3,8 +3,8 @@
 use crate::common::cluster::{ProcessCluster, Setup};
 use crate::common::{complaint, replicad, run, runtime, until};
 use crate::process::{temporary, text};
+use replica_runtime::net::tls;
 use replicad::client::Client;
-use replicad::transport::tls;
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
