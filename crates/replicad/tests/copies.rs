@@ -186,14 +186,14 @@ fn with_value<S: StringPolicy>(value: &Bytes) -> Vec<MessageOf<S>> {
 fn no_message_copies_a_large_value_at_either_end() {
     fn check<S: StringPolicy + PartialEq>() {
         let value = large();
-        let released = with_value::<S>(&value);
-        let upgraded = released.iter().filter_map(NodeMessage::envelope);
-        let upgraded = upgraded.map(|(partition, envelope)| NodeMessage::Replication {
+        let plain = with_value::<S>(&value);
+        let with_header = plain.iter().filter_map(NodeMessage::envelope);
+        let with_header = with_header.map(|(partition, envelope)| NodeMessage::Replication {
             partition,
             header: replica::protocol::Header::default(),
             envelope: envelope.clone(),
         });
-        for message in released.iter().cloned().chain(upgraded) {
+        for message in plain.iter().cloned().chain(with_header) {
             let message = wire::<S>(message);
             let (frame, heap) = allocated(|| message.frame());
             assert!(heap < LITTLE, "{heap} bytes to write a message");

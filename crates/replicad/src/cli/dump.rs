@@ -60,9 +60,7 @@ pub(super) async fn dump_rows(
 ) -> Result<LeftOut, CliError> {
     let mut client = target.connect().await?;
     let has_timestamps = info(&mut client, "conflict").await? == ConflictPolicy::Caller.as_str();
-    client.queue(&[b"SSCAN", b"", b"0", b"COUNT", b"1"]);
     let mut dump = Dump {
-        can_page: !is_unavailable(&client.receive().await?),
         rows: RowWriter::new(format, output, has_timestamps).map_err(cannot_write)?,
         target,
         client,
@@ -80,8 +78,6 @@ pub(super) async fn dump_rows(
 struct Dump<'a, W: Write> {
     target: &'a Target,
     client: Client,
-    /// Whether the cluster supports `SSCAN`. If it does not, every set fits into one reply.
-    can_page: bool,
     rows: RowWriter<W>,
 }
 
@@ -163,9 +159,7 @@ impl<W: Write> Dump<'_, W> {
     async fn typed_values(&mut self, keys: Vec<Typed>) -> Result<Vec<Bytes>, CliError> {
         for Typed { key, kind } in &keys {
             match *kind {
-                Some(kind) if self.can_page => queue_page(&mut self.client, kind, key, b"0"),
-                Some(Kind::Set) => self.client.queue(&[b"SMEMBERS", key]),
-                Some(Kind::Hash) => self.client.queue(&[b"HGETALL", key]),
+                Some(kind) => queue_page(&mut self.client, kind, key, b"0"),
                 None => self.client.queue(&[b"GET", key]),
             }
             self.client.queue(&[b"PEXPIRETIME", key]);
@@ -201,9 +195,6 @@ impl<W: Write> Dump<'_, W> {
         mut reply: Value,
         deadline: Deadline,
     ) -> Result<(), CliError> {
-        if !self.can_page {
-            reply = Value::Array(vec![Value::Bytes("0".into()), reply.accepted()?]);
-        }
         let mut collection = Collection::new(kind, key, deadline);
         // The replies for the following keys are waiting on the main connection.
         let mut pager = None;
@@ -229,7 +220,6 @@ impl<W: Write> Dump<'_, W> {
             Value::Integer(-2) => Ok(None),
             Value::Integer(-1) => Ok(Some(Deadline::Never)),
             Value::Integer(ms @ 0..) => Ok(Some(Deadline::At(ms))),
-            refusal if is_unavailable(&refusal) => Ok(Some(Deadline::Never)),
             other => Err(other.accepted()?.unexpected("PEXPIRETIME")),
         }
     }
@@ -237,13 +227,6 @@ impl<W: Write> Dump<'_, W> {
 
 fn queue_page(client: &mut Client, kind: Kind, key: &[u8], cursor: &[u8]) {
     client.queue(&[kind.scan().as_bytes(), key, cursor, b"COUNT", PAGE_ITEMS]);
-}
-
-/// Returns whether the cluster lacks a command, and so cannot hold the data that the command reads.
-///
-/// Any other refusal must fail the dump, or a key could lose its deadline unnoticed.
-fn is_unavailable(reply: &Value) -> bool {
-    matches!(reply, Value::Error(why) if why.contains(" is not supported"))
 }
 
 /// A field of a map.

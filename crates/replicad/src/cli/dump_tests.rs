@@ -1,8 +1,10 @@
-//! How `dump` handles older clusters, stopped nodes, and keys that change while it reads them.
+//! How `dump` handles stopped nodes, and keys that change while it reads them.
 
 use super::*;
 use bytes::BytesMut;
 use redis_protocol::resp2::decode::decode_bytes_mut;
+use replica::layout::Layout;
+use replica::{Config, NodeId};
 use std::sync::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -47,7 +49,10 @@ async fn scripted(replies: &[(&'static str, &str)]) -> u16 {
     let listing = page(0, &["k"]);
     let common = [
         ("R.LEVEL", "+OK"),
-        ("INFO", "$23\r\nconflict:hybrid\r\nnode:1"),
+        (
+            "INFO",
+            "$41\r\nconflict:hybrid\r\nnode:1\r\nlayout_version:0",
+        ),
         ("SCAN", &listing),
     ];
     let script = replies.iter().chain(&common);
@@ -61,6 +66,19 @@ async fn scripted(replies: &[(&'static str, &str)]) -> u16 {
         }
     });
     port
+}
+
+/// Starts node 1 of a cluster of three nodes that reports `status`.
+async fn cluster_with(status: &ClusterStatus, read_quorum: u32) -> Target {
+    let layout = Layout::first(&Config {
+        read_quorum,
+        write_quorum: 4 - read_quorum,
+        ..Config::new(NodeId(1), 3)
+    });
+    let status = format!("+{}", serde_json::to_string(status).expect("JSON"));
+    let layout = format!("+{}", serde_json::to_string(&layout).expect("JSON"));
+    let replies = [("REPLICAD STATUS", &*status), ("REPLICAD LAYOUT", &*layout)];
+    Target::local(scripted(&replies).await)
 }
 
 /// Dumps a server that lists the key `k`, and returns the commands between the markers.
@@ -80,43 +98,9 @@ async fn dump_of(replies: &[(&'static str, &str)]) -> Result<Vec<String>, String
 }
 
 #[tokio::test]
-async fn cluster_without_deadlines_and_scans_is_dumped_with_the_older_commands() {
-    for refusal in [
-        "-ERR COMMAND is not supported: a reason",
-        "-ERR COMMAND is not supported yet: a reason",
-    ] {
-        let dumped = dump_of(&[
-            ("SSCAN", refusal),
-            ("PEXPIRETIME", refusal),
-            ("R.GET", NO_STRING),
-            ("TYPE", "+set"),
-            ("SMEMBERS", "*2\r\n+a\r\n+b"),
-        ])
-        .await;
-        assert_eq!(dumped.expect("dumped"), ["SADD k a b"]);
-    }
-}
-
-#[tokio::test]
-async fn node_without_the_local_option_is_scanned_without_it() {
-    let dumped = dump_of(&[
-        ("SCAN 0 COUNT 1 LOCAL", "-ERR syntax error"),
-        ("SCAN 0 COUNT 256 LOCAL", "-ERR syntax error"),
-        ("R.GET", STRING),
-        ("PEXPIRETIME", ":-1"),
-    ]);
-    assert_eq!(dumped.await.expect("dumped"), ["SET k v"]);
-}
-
-#[tokio::test]
 async fn stopped_node_without_an_address_is_skipped_unless_the_quorum_needs_it() {
     let list = async |read_quorum| {
-        let status = ClusterStatus {
-            read_quorum,
-            ..status_with_stopped_peers().await
-        };
-        let reply = format!("+{}", serde_json::to_string(&status).expect("JSON"));
-        let target = Target::local(scripted(&[("REPLICAD STATUS", &reply)]).await);
+        let target = cluster_with(&status_with_stopped_peers().await, read_quorum).await;
         Keys::of_cluster(&target).await?.next(10).await
     };
     assert_eq!(list(1).await.expect("node 1 is a quorum"), ["k"]);
@@ -131,10 +115,8 @@ async fn stopped_node_without_an_address_is_skipped_unless_the_quorum_needs_it()
 async fn node_behind_two_addresses_counts_once_towards_the_quorum() {
     let mut status = status_with_stopped_peers().await;
     let port = scripted(&[]).await;
-    status.read_quorum = 2;
     status.nodes[1].address = format!("127.0.0.1:{port}");
-    let reply = format!("+{}", serde_json::to_string(&status).expect("JSON"));
-    let target = Target::local(scripted(&[("REPLICAD STATUS", &reply)]).await);
+    let target = cluster_with(&status, 2).await;
     let listed = Keys::of_cluster(&target).await;
     let error = listed.err().expect("no quorum").to_string();
     assert!(error.contains("address leads to node 1"), "{error}");
@@ -175,7 +157,7 @@ async fn key_that_becomes_a_string_is_read_again_a_bounded_number_of_times() {
 }
 
 #[tokio::test]
-async fn pages_are_joined_up_to_the_old_limit_of_a_set_and_each_piece_has_the_deadline() {
+async fn pages_are_joined_up_to_the_size_of_a_piece_and_each_piece_has_the_deadline() {
     let members = ["a", "b", "c"].map(|letter| letter.repeat(512 * 1024 - 16));
     let pages = [
         page(1, &members[..1]),
