@@ -1,13 +1,19 @@
 //! How long `load` and `import` wait for a cluster that is unavailable.
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use std::time::Duration;
 use tokio::time::{self, Instant};
 
 /// The default of the longest time without progress, in seconds.
 pub(super) const STALL_SECONDS: u64 = 30;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// The pauses between attempts. Each is twice as long as the previous one.
+const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(10))
+    .with_max_delay(LONGEST_PAUSE)
+    .without_max_times();
 
 /// What an error reply says about its command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +40,7 @@ impl Failure {
 pub(super) struct Patience {
     limit: Duration,
     progressed: Instant,
-    pause: Duration,
+    pauses: ExponentialBackoff,
 }
 
 impl Patience {
@@ -42,7 +48,7 @@ impl Patience {
         Self {
             limit: Duration::from_secs(seconds),
             progressed: Instant::now(),
-            pause: FIRST_PAUSE,
+            pauses: PAUSES.build(),
         }
     }
 
@@ -57,7 +63,7 @@ impl Patience {
 
     pub(super) fn note_progress(&mut self) {
         self.progressed = Instant::now();
-        self.pause = FIRST_PAUSE;
+        self.pauses = PAUSES.build();
     }
 
     /// Takes the time since `start` out of the time without progress.
@@ -67,9 +73,7 @@ impl Patience {
 
     /// Returns when to make the next attempt.
     pub(super) fn next_attempt(&mut self) -> Instant {
-        let attempt = Instant::now() + self.pause;
-        self.pause = LONGEST_PAUSE.min(2 * self.pause);
-        attempt
+        Instant::now() + self.pauses.next().unwrap_or(LONGEST_PAUSE)
     }
 
     /// Waits for the next attempt. Returns `false` at once if that would exceed the limit.

@@ -16,7 +16,7 @@ use crate::node::{LocalCluster, StartError};
 use crate::server::{self, Access, BindError};
 use crate::telemetry::logs;
 use crate::telemetry::logs::tell;
-use crate::telemetry::metrics::{Routes, serve_routes};
+use crate::telemetry::metrics::{self, Routes};
 
 /// How long the process waits for background tasks before it exits.
 const LEFTOVER_PATIENCE: Duration = Duration::from_secs(1);
@@ -130,7 +130,7 @@ async fn serve_until_stopped(options: RunOptions, page: PageOptions) -> Result<(
             page: Some(cluster.page()),
             ..Routes::default()
         };
-        servers.spawn(serve_routes(listener, routes, shutdown));
+        servers.spawn(metrics::serve(listener, routes, shutdown));
     }
     wait_for_signal().await?;
     tell("stopping: finishing what has been started");

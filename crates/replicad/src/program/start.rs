@@ -15,7 +15,7 @@ use crate::program::reload::{Hangups, Origin, Reloader, Trusted};
 use crate::program::run::{run_to_the_end, wait_for_signal};
 use crate::server::{self, Access};
 use crate::telemetry::logs::tell;
-use crate::telemetry::metrics::{Routes, serve_routes};
+use crate::telemetry::metrics::{self, Routes};
 use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::net::tcp::TransportOptions;
 use replica_runtime::net::{descriptors, listen};
@@ -186,7 +186,7 @@ async fn run(
             page: Some(node.page()),
             address: metrics,
         };
-        tokio::spawn(serve_routes(watchers, routes, unwatched));
+        tokio::spawn(metrics::serve(watchers, routes, unwatched));
     }
     let (stop, shutdown) = watch::channel(false);
     let begins = tokio::spawn(begins);

@@ -6,8 +6,8 @@ mod endpoint;
 mod rebinding;
 mod requests;
 
-pub(crate) use endpoint::{Routes, serve_routes};
-pub use endpoint::{Watched, serve};
+pub use endpoint::Watched;
+pub(crate) use endpoint::{Routes, serve};
 pub use requests::RequestMetrics;
 pub(crate) use requests::{Totals, Watch};
 

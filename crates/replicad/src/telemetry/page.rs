@@ -1,6 +1,10 @@
 //! The status page: its embedded files, and the JSON that its script polls.
 
+use axum::Router;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::get;
 use bytes::Bytes;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
@@ -52,13 +56,16 @@ impl Page {
         }
     }
 
-    /// Returns the media type and the contents at `path`.
-    pub(super) async fn get(&self, path: &str) -> Option<(&'static str, Bytes)> {
-        if path == "/overview.json" {
-            return Some(("application/json", self.overview().await));
+    /// Returns the routes of the files and of the JSON.
+    pub(super) fn into_router(self) -> Router {
+        let page = Arc::new(self);
+        let overview =
+            move || async move { ([(CONTENT_TYPE, "application/json")], page.overview().await) };
+        let mut router = Router::new().route("/overview.json", get(overview));
+        for (path, media_type, text) in FILES {
+            router = router.route(path, get(([(CONTENT_TYPE, media_type)], text)));
         }
-        let (_, media_type, text) = FILES.into_iter().find(|(known, ..)| *known == path)?;
-        Some((media_type, Bytes::from_static(text.as_bytes())))
+        router
     }
 
     async fn overview(&self) -> Bytes {

@@ -1,14 +1,15 @@
 //! The metrics port: the status page, `/metrics`, `/health` and `/ready`, over HTTP/1.1.
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::header::{self, HeaderValue};
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
-use std::convert::Infallible;
+use hyper_util::service::TowerToHyperService;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -62,26 +63,13 @@ pub(crate) struct Routes {
     pub(crate) address: Option<String>,
 }
 
-/// Serves `/metrics`, `/health` and `/ready` until `shutdown` holds `true` or its sender is gone.
-pub async fn serve(
-    listener: TcpListener,
-    watched: Arc<dyn Watched>,
-    shutdown: watch::Receiver<bool>,
-) {
-    let routes = Routes {
-        watched: Some(watched),
-        ..Routes::default()
-    };
-    serve_routes(listener, routes, shutdown).await;
-}
-
-/// Serves `routes` like [`serve`].
-pub(crate) async fn serve_routes(
+/// Serves `routes` until `shutdown` holds `true` or its sender is gone.
+pub(crate) async fn serve(
     listener: TcpListener,
     routes: Routes,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let routes = Arc::new(routes);
+    let router = routes.into_router();
     let mut connections: Vec<Connection> = Vec::new();
     loop {
         let accepted = tokio::select! {
@@ -96,7 +84,7 @@ pub(crate) async fn serve_routes(
                     let silent = connections.iter().position(|c| !c.has_asked.load(Relaxed));
                     connections.remove(silent.unwrap_or(0));
                 }
-                connections.push(Connection::start(stream, Arc::clone(&routes)));
+                connections.push(Connection::start(stream, router.clone()));
                 // Let this connection be read before a burst of new ones can evict it.
                 task::yield_now().await;
             }
@@ -115,9 +103,9 @@ struct Connection {
 }
 
 impl Connection {
-    fn start(stream: TcpStream, routes: Arc<Routes>) -> Self {
+    fn start(stream: TcpStream, router: Router) -> Self {
         let has_asked = Arc::default();
-        let conversation = converse(stream, routes, Arc::clone(&has_asked));
+        let conversation = converse(stream, router, Arc::clone(&has_asked));
         let task = tokio::spawn(async {
             let _late = time::timeout(PATIENCE, conversation).await;
         });
@@ -131,14 +119,15 @@ impl Drop for Connection {
     }
 }
 
-async fn converse(stream: TcpStream, routes: Arc<Routes>, has_asked: Arc<AtomicBool>) {
+async fn converse(stream: TcpStream, router: Router, has_asked: Arc<AtomicBool>) {
     let Ok(local) = stream.local_addr() else {
         return;
     };
-    let service = service_fn(move |request| {
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: Request<_>| {
         has_asked.store(true, Relaxed);
-        let routes = Arc::clone(&routes);
-        async move { Ok::<_, Infallible>(answer(&request, local, &routes).await) }
+        request.extensions_mut().insert(local);
+        router.call(request)
     });
     let served = http1::Builder::new()
         .max_buf_size(MAX_HEAD_BYTES)
@@ -149,59 +138,69 @@ async fn converse(stream: TcpStream, routes: Arc<Routes>, has_asked: Arc<AtomicB
     }
 }
 
-async fn answer(
-    request: &Request<Incoming>,
-    local: SocketAddr,
-    routes: &Routes,
-) -> Response<Full<Bytes>> {
-    const TEXT: &str = "text/plain; charset=utf-8";
-    const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let text = "only GET is supported\n".to_owned();
-        return response(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
-    }
-    if rebinding::is_suspected(request, local, routes.address.as_deref()) {
-        let text = "on loopback, use localhost, an IP address or the host name in metrics.listen\n";
-        return response(StatusCode::FORBIDDEN, TEXT, text);
-    }
-    let verdict = |found: Result<(), String>, well: &str| match found {
-        Ok(()) => response(StatusCode::OK, TEXT, format!("{well}\n")),
-        Err(reason) => response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{reason}\n")),
-    };
-    let path = request.uri().path();
-    if let Some(page) = &routes.page
-        && let Some((media_type, body)) = page.get(path).await
-    {
-        return response(StatusCode::OK, media_type, body);
-    }
-    let not_found = |text: &'static str| response(StatusCode::NOT_FOUND, TEXT, text);
-    let Some(watched) = &routes.watched else {
-        return not_found("not found; a cluster in one process has only the status page at /\n");
-    };
-    match path {
-        "/metrics" => response(StatusCode::OK, OPEN_METRICS, watched.figures().await),
-        "/health" => verdict(watched.health(), "alive"),
-        "/ready" => verdict(watched.readiness(), "ready"),
-        _ => not_found("not found; the available paths are /, /metrics, /health and /ready\n"),
+impl Routes {
+    fn into_router(self) -> Router {
+        let page = self.page.map(Page::into_router).unwrap_or_default();
+        let (router, not_found) = match self.watched {
+            Some(watched) => (
+                page.merge(monitoring(watched)),
+                "not found; the available paths are /, /metrics, /health and /ready\n",
+            ),
+            None => (
+                page,
+                "not found; a cluster in one process has only the status page at /\n",
+            ),
+        };
+        router
+            .fallback((StatusCode::NOT_FOUND, not_found))
+            .method_not_allowed_fallback((
+                StatusCode::METHOD_NOT_ALLOWED,
+                "only GET is supported\n",
+            ))
+            .layer(middleware::from_fn_with_state(self.address, guard))
     }
 }
 
-fn response(
-    status: StatusCode,
-    media_type: &'static str,
-    body: impl Into<Bytes>,
-) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(body.into()));
-    *response.status_mut() = status;
+/// Returns the routes for scrapers and health checks.
+fn monitoring(watched: Arc<dyn Watched>) -> Router {
+    const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    type Node = State<Arc<dyn Watched>>;
+    let metrics = async |node: Node| ([(header::CONTENT_TYPE, OPEN_METRICS)], node.figures().await);
+    let health = async |node: Node| verdict(node.health(), "alive");
+    let ready = async |node: Node| verdict(node.readiness(), "ready");
+    Router::new()
+        .route("/metrics", get(metrics))
+        .route("/health", get(health))
+        .route("/ready", get(ready))
+        .with_state(watched)
+}
+
+fn verdict(check: Result<(), String>, success: &str) -> (StatusCode, String) {
+    match check {
+        Ok(()) => (StatusCode::OK, format!("{success}\n")),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+    }
+}
+
+/// Refuses a request that may come from DNS rebinding, and adds the security headers to each reply.
+async fn guard(
+    State(configured): State<Option<String>>,
+    Extension(local): Extension<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let response = if rebinding::is_suspected(&request, local, configured.as_deref()) {
+        let text = "on loopback, use localhost, an IP address or the host name in metrics.listen\n";
+        (StatusCode::FORBIDDEN, text).into_response()
+    } else {
+        next.run(request).await
+    };
     let headers = [
-        (header::CONTENT_TYPE, media_type),
         (header::CONTENT_SECURITY_POLICY, SECURITY_POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
-    response.headers_mut().extend(headers);
-    response
+    (headers, response).into_response()
 }
 
 #[cfg(test)]
@@ -225,12 +224,19 @@ mod tests {
         }
     }
 
+    fn draining() -> Routes {
+        Routes {
+            watched: Some(Arc::new(Draining)),
+            ..Routes::default()
+        }
+    }
+
     #[tokio::test]
     async fn each_path_has_its_answer_and_bad_requests_get_theirs() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (_stop, shutdown) = watch::channel(false);
-        tokio::spawn(serve(listener, Arc::new(Draining), shutdown));
+        tokio::spawn(serve(listener, draining(), shutdown));
         for (request, status, body) in [
             ("GET /metrics HTTP/1.1\r\nhost: n\r\n\r\n", "200", "one 1\n"),
             ("GET /health HTTP/1.1\r\nhost: n\r\n\r\n", "200", "alive\n"),
@@ -267,7 +273,7 @@ mod tests {
             page: Some(Page::new(|| Box::pin(async { "{}".to_owned() }))),
             address: Some(format!("db1:{}", address.port())),
         };
-        tokio::spawn(serve_routes(listener, routes, shutdown));
+        tokio::spawn(serve(listener, routes, shutdown));
         const BROWSER: &str = "connection: keep-alive\r\naccept-language: en\r\n";
         for (path, host, headers, status) in [
             ("/overview.json", "other.test:#", BROWSER, "403"),
@@ -303,7 +309,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (_stop, shutdown) = watch::channel(false);
-        tokio::spawn(serve(listener, Arc::new(Draining), shutdown));
+        tokio::spawn(serve(listener, draining(), shutdown));
         let mut idle = Vec::new();
         for _ in 0..5 * MAX_CONNECTIONS {
             idle.push(TcpStream::connect(address).await.expect("connected"));
