@@ -6,7 +6,7 @@ use crdt::store::{Closed, Listing, MapReplica, OwnerView, Promise, Promises};
 use crdt::{Edit, ReplicaId, Timestamp};
 use replica::api::{Floor, LwwWrite, SiblingWrite};
 use replica::{CausalValue, CausalWrite, Lww, MultiValue, Policy};
-use replicad::policies::{RecordWrite, Records, StoredRecord, TypedWrite};
+use replicad::policies::{Count, RecordWrite, Records, StoredRecord, TypedWrite};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -103,6 +103,11 @@ impl CausalWrite for BareWrite {
     type Store = StoredRecord;
 
     fn apply(&self, record: &mut Edit<'_, StoredRecord>) -> bool {
+        // The frozen rows hold totals that never restart.
+        if let TypedWrite::Increment(by) = self.0 {
+            Count::add(&mut record.first(), by);
+            return true;
+        }
         self.0.make(record)
     }
 
