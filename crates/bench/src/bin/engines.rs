@@ -287,7 +287,7 @@ fn main() -> Result<(), Failure> {
             // Longer than any run: it is synced where the others are.
             SyncPolicy::Interval(Duration::from_secs(86_400))
         };
-        for name in ["redb", "fjall", "replicad", "replicad without a log"] {
+        for name in ["redb", "fjall", "replicad"] {
             if only.as_deref().is_some_and(|only| only != name) {
                 continue;
             }
@@ -297,13 +297,7 @@ fn main() -> Result<(), Failure> {
             let mut engine: Box<dyn Engine> = match name {
                 "redb" => Box::new(Redb::open(directory.path())?),
                 "fjall" => Box::new(Fjall::open(directory.path())?),
-                _ => {
-                    let mut ours = Ours::open(directory.path(), policy, waiting)?;
-                    if name == "replicad" {
-                        ours.0.start_log()?;
-                    }
-                    Box::new(ours)
-                }
+                _ => Box::new(Ours::open(directory.path(), policy, waiting)?),
             };
             measure(name, &mut *engine, size)?;
         }

@@ -53,7 +53,6 @@ fn per_second(puts: u64) -> Result<f64, Box<dyn Error>> {
     let options = StoreOptions::new(StoreOwner { cluster, node });
     let mut store = Store::open(&directory.path().join("store"), options)?;
     store.start(&[])?;
-    store.start_log()?;
     let put = |number: u64| {
         let number = (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % KEYS;
         let row = (

@@ -22,7 +22,6 @@ pub(super) struct Encoded {
     pub(super) bytes: Vec<u8>,
     /// The number of rows.
     pub(super) rows: usize,
-    pub(super) parts: usize,
 }
 
 /// The last change of each row, by table and in key order.
@@ -59,7 +58,7 @@ enum Fate<'c> {
     Removed,
     #[serde(borrow)]
     Put(Raw<'c>),
-    /// The table already has the new value. Only version 0.1.0 writes such rows.
+    /// The table already has the new value. Only journals of version 0.1.0 have such rows.
     InTable,
 }
 
@@ -81,7 +80,6 @@ impl Encoded {
                 table: table.expect("one of all tables") as u8,
                 rows: rows.len(),
             });
-            self.parts += 1;
             for (_, key, value) in rows {
                 let fate = value
                     .as_deref()

@@ -14,7 +14,7 @@ use super::changes::{Changes, Encoded};
 use super::create::directory;
 use super::database::{Database, Durability, Writer};
 use super::error::{AtPath as _, ReadError, StoreError};
-use super::journal::{self, JOURNAL};
+use super::journal;
 use super::log::{self, EarlierLog, Location, Log};
 use super::metrics::StoreMetrics;
 use super::options::{StoreOptions, SyncPolicy};
@@ -53,10 +53,9 @@ pub(super) struct Engine {
 /// The place of the commits that the tables lack.
 #[derive(Clone)]
 enum Front {
-    /// The commits that the last run has left, and their log unless they are from a journal.
+    /// No run is in progress. These are the commits that the last run has left, and their log unless
+    /// they are from a journal.
     LeftOver(Arc<Changes>, Option<EarlierLog>),
-    /// The journal, which has this many bytes of changes.
-    Journal(usize),
     Log(Arc<Log>),
 }
 
@@ -140,13 +139,7 @@ impl Engine {
         if !std::mem::take(&mut progress.is_unsynced) {
             return Ok(());
         }
-        progress.attempt(|| match self.log() {
-            Some(log) => log.sync(),
-            None => self
-                .database
-                .writer()
-                .transact(Durability::Synced, |_| Ok(())),
-        })
+        progress.attempt(|| self.running_log().sync())
     }
 
     /// Commits the changes, and starts to sync all commits in a background thread unless one is
@@ -186,7 +179,7 @@ impl Engine {
         let mut progress = lock(&self.progress);
         // A caller that drops a store without closing it does not want the result.
         let _result = progress.reap(true);
-        if let Some(log) = self.log() {
+        if let Front::Log(log) = self.front() {
             log.join();
         }
     }
@@ -211,51 +204,17 @@ impl Engine {
         progress.attempt(|| self.write(waiting, syncs))
     }
 
-    /// Writes one commit: to the log or the journal if it fits, and otherwise to the tables.
+    /// Writes one commit: to the log if it fits, and otherwise to the tables.
     fn write(&self, changes: Encoded, syncs: bool) -> Result<(), StorageError> {
-        self.counted(changes, syncs, |changes| match self.log() {
-            Some(log) if log.fits(changes.bytes.len()) => log.append(&changes.bytes, syncs),
-            Some(log) => {
-                log.checkpoint()?;
-                let writer = self.database.writer();
-                writer.transact(Durability::Confirmed, |it| put_changes(it, &changes.into()))
+        let log = self.running_log();
+        self.counted(changes, syncs, |changes| {
+            if log.fits(changes.bytes.len()) {
+                return log.append(&changes.bytes, syncs);
             }
-            None if syncs => self.write_without_log(changes, Durability::Synced),
-            None => self.write_without_log(changes, Durability::Unsynced),
+            log.checkpoint()?;
+            let writer = self.database.writer();
+            writer.transact(Durability::Confirmed, |it| put_changes(it, &changes.into()))
         })
-    }
-
-    fn write_without_log(
-        &self,
-        changes: Encoded,
-        durability: Durability,
-    ) -> Result<(), StorageError> {
-        let writer = self.database.writer();
-        let is_large = changes.bytes.len() > journal::MAX_ROW_BYTES;
-        if is_large || self.journal_bytes() >= journal::MAX_BYTES {
-            self.apply_journal(&writer)?;
-        }
-        if is_large {
-            return writer.transact(durability, |it| put_changes(it, &changes.into()));
-        }
-        writer.transact(durability, |it| journal::append(it, &changes))?;
-        let bytes = self.journal_bytes() + changes.bytes.len();
-        *lock(&self.front) = Front::Journal(bytes);
-        Ok(())
-    }
-
-    /// Moves the commits of this run from the journal to the tables.
-    fn apply_journal(&self, writer: &Writer<'_>) -> Result<(), StorageError> {
-        if self.journal_bytes() == 0 {
-            return Ok(());
-        }
-        let read = || log::decode(journal::read(&writer.begin_read()?)?);
-        writer.apply_in_steps(&self.database.checked(read)?, &mut |_| ())?;
-        writer.transact(Durability::Synced, |it| {
-            Ok(it.delete_table(JOURNAL).map(drop)?)
-        })?;
-        *lock(&self.front) = Front::Journal(0);
-        Ok(())
     }
 
     /// Runs a commit, and adds it to the metrics.
@@ -307,7 +266,6 @@ impl Engine {
             let found = look(&writer)?;
             let later = match self.front() {
                 Front::LeftOver(changes, _) => changes,
-                Front::Journal(_) => Arc::new(log::decode(journal::read(&transaction)?)?),
                 Front::Log(log) => Arc::new(log::decode(log.unapplied(&writer)?)?),
             };
             drop(writer);
@@ -341,17 +299,10 @@ impl Engine {
         lock(&self.front).clone()
     }
 
-    fn journal_bytes(&self) -> usize {
-        match *lock(&self.front) {
-            Front::Journal(bytes) => bytes,
-            Front::LeftOver(..) | Front::Log(_) => 0,
-        }
-    }
-
-    fn log(&self) -> Option<Arc<Log>> {
+    fn running_log(&self) -> Arc<Log> {
         match self.front() {
-            Front::Log(log) => Some(log),
-            Front::LeftOver(..) | Front::Journal(_) => None,
+            Front::Log(log) => log,
+            Front::LeftOver(..) => unreachable!("only a run writes, and a run has a log"),
         }
     }
 }

@@ -1,12 +1,11 @@
-//! The journal: a table of the commits that have not reached the tables of their partitions.
+//! Reads the journal: a table of the commits that have not reached the tables of their partitions.
 //!
-//! A store uses it while it has no [log](super::log), because version 0.1.0 can read it. The contents
-//! of the store are its tables with the journal's rows applied in order.
+//! Versions 0.1.0 to 0.1.5 wrote it while a store had no [log](super::log). Each row is one commit:
+//! the number of its parts, and the parts. The contents of such a store are its tables with the
+//! journal's rows applied in order. The start of a run applies and removes the journal.
 
-use redb::ReadableTableMetadata as _;
-use redb::{ReadTransaction, ReadableTable as _, TableDefinition, TableError, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable as _, TableDefinition, TableError};
 
-use super::changes::Encoded;
 use super::entry::{Entries, TableName};
 use super::error::ReadError;
 
@@ -14,23 +13,6 @@ use super::error::ReadError;
 pub(super) const JOURNAL_TABLE: &str = "journal";
 
 pub(super) const JOURNAL: Entries<'static> = TableDefinition::new(JOURNAL_TABLE);
-
-/// The size from which a commit gains nothing from the journal.
-pub(super) const MAX_ROW_BYTES: usize = 256 << 10;
-
-/// The size at which the journal is applied. Commits wait meanwhile, so it is small.
-pub(super) const MAX_BYTES: usize = 2 << 20;
-
-/// Appends a commit as one row: the number of its parts, and the parts.
-pub(super) fn append(transaction: &WriteTransaction, changes: &Encoded) -> Result<(), redb::Error> {
-    let mut journal = transaction.open_table(JOURNAL)?;
-    let key = journal.len()?.to_be_bytes();
-    let mut row = postcard::to_stdvec(&changes.parts).expect("a number serialises");
-    row.extend_from_slice(&changes.bytes);
-    let sealed = TableName::of(JOURNAL_TABLE).seal(&key, &row);
-    journal.insert(key.as_slice(), sealed.as_slice())?;
-    Ok(())
-}
 
 /// Returns the [encoded changes](super::changes) in the journal.
 pub(super) fn read(transaction: &ReadTransaction) -> Result<Vec<u8>, ReadError> {

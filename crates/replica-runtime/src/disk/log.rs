@@ -26,7 +26,7 @@ use super::changes::Changes;
 use super::database::{Database, Durability, Writer};
 use super::error::ReadError;
 use super::options::{StoreOptions, StoreSettings, SyncPolicy};
-use super::record::{put_log, separates_slots};
+use super::record::put_log;
 use super::reserve::Reserve;
 use super::state::{LogState, MAX_CAPACITY, MIN_CAPACITY};
 use crate::system::lock;
@@ -108,19 +108,15 @@ impl LogState {
 }
 
 impl Log {
-    /// Continues the log that an earlier run has left, or creates an empty one. Returns `None` if
-    /// there is no place for a log.
+    /// Continues the log that an earlier run has left, or creates an empty one.
     pub(super) fn open(
         location: &Location,
         earlier: Option<EarlierLog>,
         options: &StoreOptions,
         database: &Arc<Database>,
         reserve: &Arc<Reserve>,
-    ) -> io::Result<Option<Self>> {
-        let Some(medium) = location.open()? else {
-            return Ok(None);
-        };
-        let separates = database.checked(|| separates_slots(&database.writer().begin_read()?));
+    ) -> io::Result<Self> {
+        let medium = location.open()?;
         let mut capacity = (options.waiting_bytes as u64).clamp(MIN_CAPACITY, MAX_CAPACITY);
         while should_grow(capacity, database, reserve) {
             capacity *= 2;
@@ -130,14 +126,14 @@ impl Log {
             capacity,
             applied: 0,
             applying: Some(0),
-            has_separate_slots: separates.map_err(io::Error::other)?,
+            has_separate_slots: true,
         };
         let (initial, end) = earlier.map_or((empty, 0), |it| (it.state, it.end));
         let ring = Arc::new(Ring::new(medium, initial));
         let applied = initial.applied;
         let may_have_gaps = earlier.is_some_and(|it| it.may_have_gaps);
         let appender = Appender::open(&ring, Arc::clone(reserve), applied..end, may_have_gaps)?;
-        Ok(Some(Self {
+        Ok(Self {
             database: Arc::clone(database),
             reserve: Arc::clone(reserve),
             ring,
@@ -152,7 +148,7 @@ impl Log {
                 ..Positions::default()
             }),
             progressed: Condvar::new(),
-        }))
+        })
     }
 
     /// Returns what the store must record about this log.

@@ -55,7 +55,7 @@ pub struct StoreOptions {
     pub policy: SyncPolicy,
     /// The size of the file cache in bytes, in addition to the operating system's page cache.
     pub cache_bytes: usize,
-    /// The size of the [write-ahead log](super::Store::start_log) in bytes, between 64 KiB and 8
+    /// The size of the write-ahead log in bytes, between 64 KiB and 8
     /// GiB. A log of 64 MiB or more grows with the store, up to half of `reserve_bytes`. A
     /// checkpoint, which applies logged commits to the tables, reads about half of the log into
     /// memory.

@@ -11,7 +11,7 @@ use super::entry::{Entries, TableName};
 use super::error::{ReadError, StoreError};
 use super::options::StoreOwner;
 use super::space::Space;
-use super::state::{FORMAT, FORMAT_WITH_LOG, FORMAT_WITH_OLD_LOG, Life, LogState, StoreState};
+use super::state::{FORMAT, FORMAT_WITH_LOG, Life, LogState, StoreState};
 
 /// The table of the record.
 pub(super) const RECORD_TABLE: &str = "store";
@@ -26,10 +26,6 @@ pub(super) const HAS_LAYOUT_KEY: &[u8] = b"has layout";
 /// The key of the [`LogState`], which exists while the store has a log.
 pub(super) const LOG_KEY: &[u8] = b"log";
 
-/// The key of an empty entry that new stores get. Their logs have a sector for each slot. Any other
-/// store keeps the log format that version 0.1.1 reads, so that its node can be rolled back.
-const SEPARATE_SLOTS_KEY: &[u8] = b"separate slots";
-
 /// The partition that stores the layout.
 pub(super) const LAYOUT: (Space, PartitionId) = (Space::Strings, PartitionId::LAYOUT);
 
@@ -43,9 +39,6 @@ pub(super) fn note_life(
 ) -> Result<(), redb::Error> {
     let transaction = database.begin_write()?;
     put_state(&transaction, owner, life, None)?;
-    if life == Life::New {
-        put(&transaction, SEPARATE_SLOTS_KEY, &())?;
-    }
     transaction.commit()?;
     Ok(())
 }
@@ -58,11 +51,7 @@ pub(super) fn put_state(
     log: Option<LogState>,
 ) -> Result<(), redb::Error> {
     let state = StoreState {
-        format: match log {
-            None => FORMAT,
-            Some(log) if log.has_separate_slots => FORMAT_WITH_LOG,
-            Some(_) => FORMAT_WITH_OLD_LOG,
-        },
+        format: log.map_or(FORMAT, |_| FORMAT_WITH_LOG),
         owner,
         life,
     };
@@ -101,12 +90,6 @@ fn put(
 pub(super) fn find_log(transaction: &ReadTransaction) -> Result<Option<LogState>, ReadError> {
     let stored = transaction.open_table(RECORD)?.get(LOG_KEY)?;
     stored.map(|stored| read_log(stored.value())).transpose()
-}
-
-/// Returns whether a new log of this store gives each slot a sector of its own.
-pub(super) fn separates_slots(transaction: &ReadTransaction) -> Result<bool, ReadError> {
-    let stored = transaction.open_table(RECORD)?.get(SEPARATE_SLOTS_KEY)?;
-    Ok(stored.is_some())
 }
 
 /// Decodes and checks the state of a log.

@@ -7,12 +7,9 @@ use super::options::StoreOwner;
 /// The version of the table layout. Version 1 has no journal, and version 2 has no split values.
 pub(super) const FORMAT: u32 = 3;
 
-/// The version while the store refers to a log. Earlier releases would miss the commits in the log,
-/// and reject this version.
+/// The version while the store refers to a log. A program that would miss the commits in the log
+/// rejects this version. Version 4 has a log without [separate slots](LogState::has_separate_slots).
 pub(super) const FORMAT_WITH_LOG: u32 = 5;
-
-/// The version while the store refers to a log that version 0.1.1 can read.
-pub(super) const FORMAT_WITH_OLD_LOG: u32 = 4;
 
 /// The limits of a log's size, in bytes. The length of a record has 32 bits.
 pub(super) const MIN_CAPACITY: u64 = 64 << 10;
@@ -89,7 +86,7 @@ pub(super) struct LogState {
     /// The position behind which the tables have no change. It is above `applied` during a
     /// checkpoint. Version 0.1.1 stores neither this field nor the next.
     pub(super) applying: Option<u64>,
-    /// Whether each slot has a sector of its own.
+    /// Whether each slot has a sector of its own. This is false only in a store of format 4.
     pub(super) has_separate_slots: bool,
 }
 

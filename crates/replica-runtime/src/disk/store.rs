@@ -28,7 +28,7 @@ use super::snapshot::SnapshotReport;
 use super::space::Space;
 use super::state::{Life, Standing};
 
-/// The file that holds all data of a node.
+/// The database file and the write-ahead log that hold all data of a node.
 ///
 /// Use a store in this order:
 ///
@@ -37,9 +37,12 @@ use super::state::{Life, Standing};
 ///    [`partition`](Self::partition).
 /// 3. Call [`start`](Self::start) once, with the node's initial state. Earlier commits are
 ///    rejected.
-/// 4. Call [`start_log`](Self::start_log), which makes commits cheaper.
-/// 5. Call [`commit`](Self::commit) for each batch of changes.
-/// 6. Call [`close`](Self::close).
+/// 4. Call [`commit`](Self::commit) for each batch of changes.
+/// 5. Call [`close`](Self::close).
+///
+/// A commit is one append to the write-ahead log, the file with the suffix `.log`. A background
+/// thread updates the tables. Closing removes the log. If the log is left behind, for example by a
+/// crash, the next run continues it.
 pub struct Store {
     engine: Arc<Engine>,
 }
@@ -76,24 +79,11 @@ impl Store {
         Ok(Self { engine })
     }
 
-    /// Opens a store on the custom storage backend `medium` instead of a file. The backend must
-    /// hold a store or be empty. A store opened this way has no write-ahead log.
+    /// Opens a store on two custom backends instead of files: `medium` for its tables, and `log` for
+    /// its write-ahead log. The backends must hold a store or be empty.
     ///
     /// `path` appears in errors, and selects the file system that [`has_room`](Self::has_room)
     /// checks.
-    ///
-    /// # Errors
-    /// Fails in the same cases as [`open`](Self::open).
-    pub fn open_medium(
-        path: &Path,
-        medium: impl StorageBackend,
-        options: StoreOptions,
-    ) -> Result<Self, StoreError> {
-        Self::open_custom(path, Arc::new(medium), Location::Nowhere, options)
-    }
-
-    /// Opens a store like [`open_medium`](Self::open_medium), with a second backend for its
-    /// [write-ahead log](Self::start_log).
     ///
     /// # Errors
     /// Fails in the same cases as [`open`](Self::open).
@@ -103,20 +93,10 @@ impl Store {
         log: impl StorageBackend,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
-        let log = Location::Medium(Arc::new(log));
-        Self::open_custom(path, Arc::new(medium), log, options)
-    }
-
-    fn open_custom(
-        path: &Path,
-        medium: Arc<dyn StorageBackend>,
-        log: Location,
-        options: StoreOptions,
-    ) -> Result<Self, StoreError> {
         let engine = Arc::new(Engine::open(
             path,
-            medium,
-            log,
+            Arc::new(medium),
+            Location::Medium(Arc::new(log)),
             PageCache::default(),
             Reserve::default(),
             options,
@@ -187,7 +167,7 @@ impl Store {
     /// incarnation.
     ///
     /// # Errors
-    /// Fails if the state could not be made durable.
+    /// Fails if the state could not be made durable, or if the log cannot be created.
     pub fn start(
         &mut self,
         batches: &[(Space, PartitionId, WriteBatch)],
@@ -199,32 +179,12 @@ impl Store {
     /// that does not use the existing data.
     ///
     /// # Errors
-    /// Fails if the state could not be made durable.
+    /// Fails if the state could not be made durable, or if the log cannot be created.
     pub fn start_empty(
         &mut self,
         batches: &[(Space, PartitionId, WriteBatch)],
     ) -> Result<(), StorageError> {
         self.engine.start(batches, true)
-    }
-
-    /// Writes all further commits, until the store is closed, to a write-ahead log: the file with
-    /// the suffix `.log`.
-    ///
-    /// A commit is then one append, and a background thread updates the tables. Without the log,
-    /// each commit is a transaction of the database. [`close`](Self::close) removes the log. If the
-    /// log is left behind, for example by a crash, the store continues to use it after the next
-    /// start. While the log exists, version 0.1.0 of this project refuses to open the store.
-    /// Version 0.1.1 refuses too if a later version created the store.
-    ///
-    /// Does nothing if the log is already in use, or if the store was opened with
-    /// [`open_medium`](Self::open_medium), which provides no backend for a log.
-    ///
-    /// # Errors
-    /// Fails if the store has not been [started](Self::start), or if the log cannot be created. In
-    /// the second case, the store accepts no more commits until it is reopened.
-    #[doc(alias = "write-ahead log")]
-    pub fn start_log(&mut self) -> Result<(), StorageError> {
-        self.engine.start_log()
     }
 
     /// Removes the mark of a salvage that may have lost commits.

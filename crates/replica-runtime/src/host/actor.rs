@@ -77,8 +77,6 @@ pub struct Actor<M: Machine> {
     watchdog: Arc<Watchdog<M>>,
     is_stopping: bool,
     has_failed: bool,
-    /// Whether the disk knows that all nodes are upgraded.
-    is_disk_upgraded: bool,
     was_up: bool,
 }
 
@@ -156,7 +154,6 @@ impl<M: Machine> Actor<M> {
             started: Instant::now(),
             is_stopping: false,
             has_failed: false,
-            is_disk_upgraded: false,
             was_up: false,
         };
         actor.publish_impairments();
@@ -265,7 +262,7 @@ impl<M: Machine> Actor<M> {
         self.inbox.expire(self.node);
         self.take_inputs(first);
         self.publish_overload();
-        match self.commit().and_then(|()| self.upgrade_disk()) {
+        match self.commit() {
             Ok(()) => self.shared.set_durable(true),
             Err(error) => self.fail(&error),
         }
@@ -402,16 +399,6 @@ impl<M: Machine> Actor<M> {
         } else {
             commit()
         }
-    }
-
-    fn upgrade_disk(&mut self) -> Result<(), StorageError> {
-        if self.is_disk_upgraded || self.has_failed || !leader(&*self.shared.read()).is_upgraded() {
-            return Ok(());
-        }
-        self.is_disk_upgraded = true;
-        let upgrade = || blocking(|| self.disk.handle_upgraded());
-        self.watchdog
-            .during(&mut self.inbox, &mut self.clients, upgrade)
     }
 
     /// Stops serving, and replaces the outputs that depended on the failed commit with errors.

@@ -17,15 +17,6 @@ pub trait Disk: Send {
     /// Fails if the changes were not applied, or may not have been. The node stops serving.
     fn commit(&mut self, batches: Batches) -> Result<(), StorageError>;
 
-    /// Tells the store that no node runs version 0.1.0 any more, so the store may use formats which
-    /// that version cannot read. The event loop calls this once.
-    ///
-    /// # Errors
-    /// Fails if the store cannot change its format. The node stops serving.
-    fn handle_upgraded(&mut self) -> Result<(), StorageError> {
-        Ok(())
-    }
-
     /// Tells the store that the node has started to serve requests, and has therefore recovered any
     /// data that it had lost. The event loop calls this once.
     fn handle_up(&mut self) {}
@@ -70,10 +61,6 @@ pub trait Disk: Send {
 impl Disk for Store {
     fn commit(&mut self, batches: Batches) -> Result<(), StorageError> {
         Self::commit(self, batches)
-    }
-
-    fn handle_upgraded(&mut self) -> Result<(), StorageError> {
-        self.start_log()
     }
 
     fn handle_up(&mut self) {

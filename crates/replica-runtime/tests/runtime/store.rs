@@ -4,11 +4,11 @@ mod aside;
 mod conformance;
 mod damage;
 mod full_disk;
-mod journal;
 mod log;
 mod log_damage;
 mod long_values;
 mod medium;
+mod migration;
 #[cfg(target_os = "linux")]
 mod page_cache;
 mod paths;
@@ -21,10 +21,9 @@ use replica::storage::{Storage as _, StorageError, Table, WriteBatch};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{Space, Store, StoreError, StoreOptions, StoreOwner, SyncPolicy};
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
-use medium::Medium;
+use medium::Media;
 
 const OWNER: StoreOwner = StoreOwner {
     cluster: ClusterId(7),
@@ -51,12 +50,12 @@ fn options(policy: SyncPolicy) -> StoreOptions {
     }
 }
 
-fn open(medium: Medium, policy: SyncPolicy) -> Result<Store, StoreError> {
-    Store::open_medium(Path::new("medium"), medium, options(policy))
+fn open(media: Media, policy: SyncPolicy) -> Result<Store, StoreError> {
+    media.open_with(options(policy))
 }
 
-fn started(medium: Medium, policy: SyncPolicy) -> Store {
-    let mut store = open(medium, policy).expect("it opens");
+fn started(media: Media, policy: SyncPolicy) -> Store {
+    let mut store = open(media, policy).expect("it opens");
     store.start(&[]).expect("it starts");
     store
 }

@@ -1,12 +1,12 @@
-//! The start and the end of a run, the start of its log, and compaction between runs.
+//! The start and the end of a run, and compaction between runs.
 
 use replica::api::PartitionId;
 use replica::storage::{StorageError, WriteBatch};
 use std::sync::Arc;
 
 use super::{Engine, Front};
-use crate::disk::changes::{Changes, Encoded};
-use crate::disk::database::Durability;
+use crate::disk::changes::Encoded;
+use crate::disk::database::{Durability, Writer};
 use crate::disk::error::{AtPath as _, StoreError};
 use crate::disk::journal::JOURNAL;
 use crate::disk::log::{EarlierLog, Log};
@@ -35,50 +35,40 @@ impl Engine {
         }
         progress.attempt(|| match self.front() {
             // Continuing the log needs no free space. Applying it might.
-            Front::LeftOver(_, earlier @ Some(_)) if !clears => self.use_log(earlier, first),
-            Front::LeftOver(journal, _) if !clears => self.start_in_tables(Some(&journal), first),
-            _ => self.start_in_tables(None, first),
+            Front::LeftOver(_, Some(log)) if log.state.has_separate_slots && !clears => {
+                self.use_log(Some(log), first)
+            }
+            _ => {
+                self.start_in_tables(first, clears)?;
+                self.use_log(None, Encoded::default())
+            }
         })?;
         progress.started = true;
         Ok(())
     }
 
-    /// Begins a run without a log. Applies `journal`, or removes all data if there is none.
-    fn start_in_tables(
-        &self,
-        journal: Option<&Changes>,
-        first: Encoded,
-    ) -> Result<(), StorageError> {
+    /// Records a run whose data is all in the tables. The commits that the last run has left go
+    /// there first, unless the run `clears` the store.
+    ///
+    /// This migrates a journal or a log of format 4. The store refers to it until the last
+    /// transaction, and applying its changes again does no harm, so a crash loses nothing.
+    fn start_in_tables(&self, first: Encoded, clears: bool) -> Result<(), StorageError> {
         self.counted(first, true, |first| {
             let writer = self.database.writer();
-            if let Some(journal) = journal {
-                writer.apply_in_steps(journal, &mut |_| ())?;
+            if !clears {
+                self.apply_left_over(&writer)?;
             }
             writer.transact(Durability::Synced, |transaction| {
-                if journal.is_none() {
+                if clears {
                     clear(transaction)?;
                 }
                 transaction.delete_table(JOURNAL)?;
                 put_state(transaction, self.options.owner, self.running(), None)?;
                 put_changes(transaction, &first.into())
             })?;
-            *lock(&self.front) = Front::Journal(0);
+            *lock(&self.front) = Front::LeftOver(Arc::default(), None);
             Ok(())
         })
-    }
-
-    /// Makes later commits go to a new log, unless there is one already.
-    pub(in crate::disk) fn start_log(&self) -> Result<(), StorageError> {
-        let mut progress = lock(&self.progress);
-        progress.add([])?;
-        progress.reap(true)?;
-        match self.log() {
-            Some(_) => Ok(()),
-            None => progress.attempt(|| {
-                self.apply_journal(&self.database.writer())?;
-                self.use_log(None, Encoded::default())
-            }),
-        }
     }
 
     /// Opens the log, commits `first` to it, and then records that this run uses it. Only an earlier
@@ -91,10 +81,7 @@ impl Engine {
             &self.database,
             &self.reserve,
         );
-        let Some(log) = log.map_err(|e| self.database.failure("opening the log", e))? else {
-            return Ok(());
-        };
-        let log = Arc::new(log);
+        let log = Arc::new(log.map_err(|e| self.database.failure("opening the log", e))?);
         let writer = self.database.writer();
         *lock(&self.front) = Front::Log(Arc::clone(&log));
         drop(writer);
@@ -125,29 +112,20 @@ impl Engine {
         closed
     }
 
-    /// Records a clean shutdown, and moves the log or the journal into the tables. A record that decays
-    /// while the store is closed would lose every partition. On a full disk, the records stay.
+    /// Records a clean shutdown, and moves the log into the tables. A record that decays while the
+    /// store is closed would lose every partition. On a full disk, the records stay.
     fn end_run(&self) -> Result<(), StorageError> {
-        let mut kept = None;
-        if let Some(log) = self.log() {
-            log.sync()?;
-            log.join();
-            if self.room() != Room::Enough || log.checkpoint().is_err() {
-                kept = Some(log.state());
-            }
-        }
+        let log = self.running_log();
+        log.sync()?;
+        log.join();
+        let is_applied = self.room() == Room::Enough && log.checkpoint().is_ok();
+        let kept = (!is_applied).then(|| log.state());
         let writer = self.database.writer();
         writer.transact(Durability::Synced, |transaction| {
             put_state(transaction, self.options.owner, Life::Closed, kept)
         })?;
-        if self.room() == Room::Enough {
-            let _stays_after_a_failure = self.apply_journal(&writer);
-        }
-        if kept.is_none() {
-            let mut front = lock(&self.front);
-            if let Front::Log(_) = *front {
-                *front = Front::Journal(0);
-            }
+        if is_applied {
+            *lock(&self.front) = Front::LeftOver(Arc::default(), None);
             // The next log reuses a file that is left.
             let _removed = self.location.remove();
         }
@@ -157,26 +135,35 @@ impl Engine {
     /// Moves the commits that the last run has left into the tables, and shrinks the file. A run
     /// that ends on a full disk leaves its deletes in the log.
     pub(in crate::disk) fn compact(&mut self) -> Result<(), StoreError> {
-        let applied = self.apply_left_over();
-        applied.map_err(std::io::Error::other).at(&self.path)?;
+        let emptied = self.empty_front();
+        emptied.map_err(std::io::Error::other).at(&self.path)?;
         self.location.remove().at(&self.path)?;
         let database = Arc::get_mut(&mut self.database);
         database.expect("no log was started").compact()
     }
 
-    fn apply_left_over(&self) -> Result<(), StorageError> {
-        let Front::LeftOver(changes, log) = self.front() else {
-            unreachable!("no run was started");
-        };
+    /// Applies the commits that the last run has left, and records that the tables are complete.
+    fn empty_front(&self) -> Result<(), StorageError> {
         let writer = self.database.writer();
-        if let Some(log) = log {
-            log.state.begin_checkpoint(&writer, log.end)?;
-        }
-        writer.apply_in_steps(&changes, &mut |_| ())?;
+        self.apply_left_over(&writer)?;
         writer.transact(Durability::Confirmed, |transaction| {
             transaction.delete_table(JOURNAL)?;
             put_state(transaction, self.options.owner, self.found, None)
         })
+    }
+
+    /// Writes the commits that the last run has left to the tables. Their log or journal stays.
+    fn apply_left_over(&self, writer: &Writer<'_>) -> Result<(), StorageError> {
+        let Front::LeftOver(changes, log) = self.front() else {
+            unreachable!("no run was started");
+        };
+        if let Some(log) = log {
+            // The tables must never be ahead of the log on the disk.
+            let synced = self.location.sync();
+            synced.map_err(|e| self.database.failure("syncing the log", e))?;
+            log.state.begin_checkpoint(writer, log.end)?;
+        }
+        writer.apply_in_steps(&changes, &mut |_| ())
     }
 
     const fn running(&self) -> Life {

@@ -18,8 +18,6 @@ use crate::disk::state::LogState;
 pub(in crate::disk) enum Location {
     File(PathBuf),
     Medium(Arc<dyn StorageBackend>),
-    /// The store is on a custom backend that has no place for a log.
-    Nowhere,
 }
 
 /// Returns the path of the log that belongs to the store at `store`.
@@ -51,7 +49,7 @@ impl Location {
                 backend(private_file().open(path)?)?
             }
             Self::Medium(medium) => Arc::clone(medium),
-            _ => return Ok(None),
+            Self::File(_) => return Ok(None),
         };
         Ok(Some(Ring::new(medium, state)))
     }
@@ -64,16 +62,20 @@ impl Location {
         }
     }
 
-    /// Opens or creates the medium of the log, if there is a place for one.
-    pub(super) fn open(&self) -> io::Result<Option<Arc<dyn StorageBackend>>> {
+    /// Makes the records that an earlier run has left durable.
+    pub(in crate::disk) fn sync(&self) -> io::Result<()> {
+        self.open()?.sync_data()
+    }
+
+    /// Opens or creates the medium of the log.
+    pub(super) fn open(&self) -> io::Result<Arc<dyn StorageBackend>> {
         match self {
             Self::File(path) => {
                 let file = private_file().create(true).truncate(false).open(path)?;
                 sync_directory(directory(path))?;
-                backend(file).map(Some)
+                backend(file)
             }
-            Self::Medium(medium) => Ok(Some(Arc::clone(medium))),
-            Self::Nowhere => Ok(None),
+            Self::Medium(medium) => Ok(Arc::clone(medium)),
         }
     }
 
@@ -85,7 +87,6 @@ impl Location {
                 removed => removed,
             },
             Self::Medium(medium) => medium.set_len(0),
-            Self::Nowhere => Ok(()),
         }
     }
 }

@@ -5,7 +5,7 @@
 //! offset 8192     the ring. A record is a length (4), a checksum (8) and encoded changes.
 //! ```
 //!
-//! In a store that an earlier release has created, the second slot is at 512 and the ring at 4096.
+//! A store of format 4 has the second slot at 512 and the ring at 4096. Such a log is only read.
 //!
 //! A *position* counts all bytes that were ever appended. Numbers are little-endian. Each checksum
 //! covers the log's random ID and a position, so no bytes of another log or an earlier lap are valid.
@@ -321,7 +321,7 @@ mod tests {
     use redb::backends::InMemoryBackend;
 
     #[test]
-    fn log_of_version_0_1_1_is_read_and_continued_in_its_own_format() {
+    fn log_of_version_0_1_1_is_read() {
         let state = LogState::decode(&[7, 0x80, 0x80, 4, 0]).expect("valid");
         let ring = Arc::new(Ring::new(Arc::new(InMemoryBackend::new()), state));
         let record = [&[3, 0, 0, 0][..], &ring.checksum(0, b"old"), b"old"].concat();
@@ -329,12 +329,7 @@ mod tests {
         ring.medium.write(512, &ring.slot(15)).expect("written");
         ring.medium.write(4096, &record).expect("written");
         assert_eq!(ring.recover(0).ok(), Some((b"old".to_vec(), 15)));
-        let appender = Appender::open(&ring, Arc::default(), 0..15, false);
-        appender
-            .and_then(|mut it| it.append(b"new", true))
-            .expect("appended");
-        assert_eq!(ring.recover(0).ok(), Some((b"oldnew".to_vec(), 30)));
-        ring.medium.write(4096 + 29, b"!").expect("written");
+        ring.medium.write(4096 + 14, b"!").expect("written");
         assert!(ring.recover(0).is_err());
         assert_eq!(ring.salvage(state).ok(), Some(None));
     }

@@ -49,7 +49,6 @@ fn log_grows_to_half_of_the_reserve_and_keeps_all_commits() -> Result<(), Box<dy
         })?;
         assert_eq!(found, written);
         store.start(&[])?;
-        store.start_log()?;
         for _ in 0..30 {
             let key = written.to_be_bytes().to_vec();
             let changes = vec![(Table::Cells, key, Some(vec![1; 15_000]))];

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::cluster::ClusterId;
+use crate::disk::log::log_path;
 use crate::disk::{HeadStart, Standing, Store, StoreOptions, SyncPolicy};
 
 const OWNER: StoreOwner = StoreOwner {
@@ -86,6 +87,8 @@ fn commit(store: &mut Store, number: u32, contents: &mut Contents) {
 /// A store that has made so many commits, as it was after each of the last two, and what it held then.
 struct Made {
     bytes: Vec<u8>,
+    /// The log, which is empty if the store was closed.
+    log: Vec<u8>,
     contents: Contents,
     /// A commit earlier, while the store was open.
     before: Vec<u8>,
@@ -123,6 +126,7 @@ fn made(policy: SyncPolicy, is_closed: bool) -> Made {
     }
     Made {
         bytes: read(),
+        log: fs::read(log_path(&path)).unwrap_or_default(),
         contents,
         before,
     }
@@ -170,7 +174,12 @@ impl StorageBackend for Medium {
 }
 
 fn open(medium: Medium) -> Result<Store, StoreError> {
-    Store::open_medium(Path::new("store"), medium, StoreOptions::new(OWNER))
+    let log = Medium::default();
+    Store::open_media(Path::new("store"), medium, log, StoreOptions::new(OWNER))
+}
+
+fn log_holding(bytes: &[u8]) -> Location {
+    Location::Medium(Arc::new(Medium::holding(bytes)))
 }
 
 fn contents(store: &Store) -> Result<Contents, StorageError> {
@@ -191,9 +200,13 @@ fn contents(store: &Store) -> Result<Contents, StorageError> {
 
 /// The store that is made of a damaged one, and the partitions in it.
 fn saved(bytes: &[u8]) -> Option<(Store, BTreeSet<Place>)> {
+    saved_with_log(bytes, &[])
+}
+
+fn saved_with_log(bytes: &[u8], log: &[u8]) -> Option<(Store, BTreeSet<Place>)> {
     let salvage = Salvage::of(
         Arc::new(Medium::holding(bytes)),
-        &Location::Nowhere,
+        &log_holding(log),
         Path::new("damaged"),
         OWNER,
     );
@@ -379,7 +392,7 @@ fn a_store_that_was_not_closed_is_saved_as_one_that_was_not() {
         for page in (PAGE..made.bytes.len()).step_by(PAGE) {
             let mut altered = made.bytes.clone();
             altered[page + 8] ^= 0x40;
-            let Some((store, saved)) = saved(&altered) else {
+            let Some((store, saved)) = saved_with_log(&altered, &made.log) else {
                 none += 1;
                 continue;
             };
@@ -420,7 +433,7 @@ fn salvage_skips_an_invalid_file_and_refuses_the_store_of_another_node() {
     };
     let refused = Salvage::of(
         Arc::new(Medium::holding(&made.bytes)),
-        &Location::Nowhere,
+        &log_holding(&[]),
         Path::new("damaged"),
         other,
     );

@@ -46,11 +46,6 @@ impl Disk for FakeDisk {
         }
     }
 
-    fn handle_upgraded(&mut self) -> Result<(), StorageError> {
-        lock(&self.log.events).push("upgrade");
-        Ok(())
-    }
-
     fn room(&self) -> Room {
         self.room
     }
@@ -587,21 +582,4 @@ fn deliver_a_batch_to_a_nearly_full_disk(level: Level) {
         .replica()
         .map();
     assert!(map.entries().map(|(key, _)| key).eq(["b"]));
-}
-
-#[test]
-fn disk_learns_of_the_upgrade_once_and_not_before_the_node_does() {
-    let (mut actor, log) = actor(InboxLimits::default(), |_| ());
-    let upgrades = || {
-        log.events()
-            .into_iter()
-            .filter(|it| *it == "upgrade")
-            .count()
-    };
-    let _reply = log.ask(put("a"));
-    actor.step();
-    assert_eq!(upgrades(), 0);
-    log.mailbox().control().send(Signal::Upgraded);
-    (0..2).for_each(|_| actor.step());
-    assert_eq!(upgrades(), 1);
 }

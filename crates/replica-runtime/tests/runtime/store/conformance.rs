@@ -6,7 +6,7 @@ use replica::storage::{Storage, StorageError, Table, Visitor, WriteBatch};
 use replica_runtime::disk::{PartitionStore, Space, Store, SyncPolicy};
 use std::cell::{Cell, RefCell};
 
-use super::{NEVER, medium::Medium, open, options, started};
+use super::{NEVER, medium::Media, open, options, started};
 
 const PLACE: (Space, PartitionId) = (Space::Types, PartitionId(3));
 
@@ -62,8 +62,8 @@ fn a_store_file_keeps_the_rules_of_storage() {
     assert_eq!(conformance::check(make, reopen), Ok(()));
 }
 
-/// Makes stores on a medium, and cuts the power.
-fn on_a_medium<T>(
+/// Makes stores on simulated media, and cuts the power.
+fn on_media<T>(
     policy: SyncPolicy,
     check: impl FnOnce(
         &dyn Fn() -> OfOnePartition,
@@ -71,9 +71,9 @@ fn on_a_medium<T>(
         &dyn Fn(OfOnePartition) -> OfOnePartition,
     ) -> T,
 ) -> T {
-    let current = RefCell::new(Medium::default());
+    let current = RefCell::new(Media::default());
     let make = || {
-        *current.borrow_mut() = Medium::default();
+        *current.borrow_mut() = Media::default();
         OfOnePartition::new(started(current.borrow().clone(), policy))
     };
     let fail = |_: &mut OfOnePartition| current.borrow().fail();
@@ -89,7 +89,7 @@ fn on_a_medium<T>(
 
 #[test]
 fn always_keeps_every_rule_over_lost_power_and_a_disk_that_refuses() {
-    on_a_medium(SyncPolicy::Always, |make, fail, reopen| {
+    on_media(SyncPolicy::Always, |make, fail, reopen| {
         assert_eq!(conformance::check(make, reopen), Ok(()));
         assert_eq!(conformance::check_failed_commit(make, fail, reopen), Ok(()));
     });
@@ -97,7 +97,7 @@ fn always_keeps_every_rule_over_lost_power_and_a_disk_that_refuses() {
 
 #[test]
 fn interval_breaks_no_rule_over_lost_power_but_that_of_durability() {
-    let breaches = on_a_medium(NEVER, |make, _, reopen| conformance::check(make, reopen));
+    let breaches = on_media(NEVER, |make, _, reopen| conformance::check(make, reopen));
     let breaches = breaches.expect_err("nothing is synced in time");
     assert_eq!(breaches.rules(), [Rule::Durable], "{breaches}");
 }
@@ -105,9 +105,9 @@ fn interval_breaks_no_rule_over_lost_power_but_that_of_durability() {
 #[test]
 fn every_policy_keeps_every_rule_where_stores_are_closed() {
     for policy in [SyncPolicy::Always, NEVER, SyncPolicy::None] {
-        let current = RefCell::new(Medium::default());
+        let current = RefCell::new(Media::default());
         let make = || {
-            *current.borrow_mut() = Medium::default();
+            *current.borrow_mut() = Media::default();
             OfOnePartition::new(started(current.borrow().clone(), policy))
         };
         let reopen = |store: OfOnePartition| {
@@ -122,16 +122,16 @@ fn every_policy_keeps_every_rule_where_stores_are_closed() {
 
 #[test]
 fn without_syncs_every_rule_holds_over_the_end_of_the_process() {
-    let current = RefCell::new(Medium::default());
+    let current = RefCell::new(Media::default());
     let make = || {
-        *current.borrow_mut() = Medium::default();
+        *current.borrow_mut() = Media::default();
         OfOnePartition::new(started(current.borrow().clone(), SyncPolicy::None))
     };
     let reopen = |store: OfOnePartition| {
         // What the system has been handed it still has.
-        let handed_over = current.borrow().bytes();
+        let handed_over = current.borrow().after_kill();
         drop(store);
-        *current.borrow_mut() = Medium::holding(&handed_over);
+        *current.borrow_mut() = handed_over;
         OfOnePartition::new(started(current.borrow().clone(), SyncPolicy::None))
     };
     assert_eq!(conformance::check(make, reopen), Ok(()));
@@ -139,15 +139,15 @@ fn without_syncs_every_rule_holds_over_the_end_of_the_process() {
 
 #[test]
 fn a_commit_before_the_start_or_after_the_end_of_a_run_is_refused() {
-    let medium = Medium::default();
-    let store = open(medium.clone(), SyncPolicy::Always).expect("it opens");
+    let media = Media::default();
+    let store = open(media.clone(), SyncPolicy::Always).expect("it opens");
     let mut partition = store.partition(PLACE.0, PLACE.1);
     let batch = WriteBatch {
         changes: vec![(Table::Cells, b"key".to_vec(), Some(b"value".to_vec()))],
     };
     assert!(partition.commit(&batch).is_err());
     drop((partition, store));
-    let mut store = started(medium, SyncPolicy::Always);
+    let mut store = started(media, SyncPolicy::Always);
     assert!(store.start(&[]).is_err(), "a second time");
     let mut partition = store.partition(PLACE.0, PLACE.1);
     assert_eq!(partition.commit(&batch), Ok(()));

@@ -5,7 +5,8 @@ use replica::storage::{Storage as _, Table, WriteBatch};
 use replica_runtime::disk::{Space, Standing, Store, StoreError, StoreOptions, SyncPolicy};
 use std::path::Path;
 
-use super::{Contents, commit, contents, medium::Medium, open, options, started};
+use super::log::CAPACITY;
+use super::{Contents, commit, contents, medium::Media, open, options, started};
 
 /// Bytes of the engine's header, each of which is a position.
 const HEADER_BYTES: usize = 320;
@@ -13,21 +14,21 @@ const HEADER_BYTES: usize = 320;
 /// Positions that are tried in the rest of the file.
 const POSITIONS: usize = 1_500;
 
-/// The bytes of a store, what it holds, and what it held before the last commit.
-fn made(is_closed: bool) -> (Vec<u8>, Contents, Contents) {
-    let medium = Medium::default();
-    let mut store = started(medium.clone(), SyncPolicy::Always);
+/// Returns the bytes of a store's tables and of its log, and what the store holds.
+fn made(is_closed: bool) -> (Vec<u8>, Vec<u8>, Contents) {
+    let media = Media::default();
+    let mut store = media.start(SyncPolicy::Always);
     let mut expected = Contents::new();
-    let mut before = Contents::new();
     for number in 0..80 {
-        before.clone_from(&expected);
         commit(&mut store, number, &mut expected).expect("committed");
     }
-    if is_closed {
+    let left = if is_closed {
         store.close().expect("it closes");
-        return (medium.bytes(), expected, before);
-    }
-    (medium.after_power_loss().bytes(), expected, before)
+        media
+    } else {
+        media.after_power_loss()
+    };
+    (left.tables.bytes(), left.log.bytes(), expected)
 }
 
 /// What became of damaged stores.
@@ -35,14 +36,13 @@ fn made(is_closed: bool) -> (Vec<u8>, Contents, Contents) {
 struct Tally {
     refused: u32,
     harmless: u32,
-    rolled_back: u32,
 }
 
 impl Tally {
     /// Opens what is left, and checks that it is refused or shows nothing wrong, now and after one more commit.
-    fn look(&mut self, what: &str, bytes: &[u8], expected: &Contents, before: Option<&Contents>) {
-        let medium = Medium::holding(bytes);
-        let store = match open(medium.clone(), SyncPolicy::Always) {
+    fn look(&mut self, what: &str, tables: &[u8], log: &[u8], expected: &Contents) {
+        let media = Media::holding(tables, log);
+        let store = match open(media.clone(), SyncPolicy::Always) {
             Ok(store) => store,
             Err(StoreError::Damaged { .. }) => return self.refused += 1,
             Err(error) => panic!("{what}: {error}"),
@@ -56,14 +56,15 @@ impl Tally {
             }
         };
         drop(store);
-        match () {
-            () if found == *expected => self.harmless += 1,
-            () if before.is_some_and(|before| found == *before) => self.rolled_back += 1,
-            () => panic!("{what}: {standing:?} with {} entries", found.len()),
-        }
+        let entries = found.len();
+        assert!(
+            found == *expected,
+            "{what}: {standing:?} with {entries} entries"
+        );
+        self.harmless += 1;
         assert_eq!(standing, Standing::Intact, "{what}");
         let mut after = found;
-        let mut store = started(medium, SyncPolicy::Always);
+        let mut store = started(media, SyncPolicy::Always);
         commit(&mut store, 1_000, &mut after).expect("committed");
         assert_eq!(contents(&store).expect("it is read"), after, "{what}");
     }
@@ -86,29 +87,29 @@ fn positions(length: usize) -> impl Iterator<Item = usize> {
 
 #[test]
 fn a_flipped_bit_in_a_closed_store_is_found_or_changes_nothing() {
-    let (bytes, expected, _) = made(true);
+    let (bytes, log, expected) = made(true);
     let mut tally = Tally::default();
     for (n, position) in positions(bytes.len()).enumerate() {
         let mut altered = bytes.clone();
         altered[position] ^= 1 << (n % 8);
         let what = format!("bit {} of byte {position}", n % 8);
-        tally.look(&what, &altered, &expected, None);
+        tally.look(&what, &altered, &log, &expected);
     }
     let least = 100 / stride();
     assert!(tally.refused > least && tally.harmless > least, "{tally:?}");
 }
 
-/// After an unclean stop, damage in what the last commit wrote looks like a commit that was never finished.
+/// redb may roll back a corrupt last transaction, but the log has its changes.
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
-fn a_flipped_bit_in_a_store_that_was_not_closed_costs_the_last_commit_at_most() {
-    let (bytes, expected, before) = made(false);
+fn a_flipped_bit_in_a_store_that_was_not_closed_is_found_or_changes_nothing() {
+    let (bytes, log, expected) = made(false);
     let mut tally = Tally::default();
     for (n, position) in positions(bytes.len()).enumerate() {
         let mut altered = bytes.clone();
         altered[position] ^= 1 << (n % 8);
         let what = format!("bit {} of byte {position}", n % 8);
-        tally.look(&what, &altered, &expected, Some(&before));
+        tally.look(&what, &altered, &log, &expected);
     }
     let least = 100 / stride();
     assert!(tally.refused > least && tally.harmless > least, "{tally:?}");
@@ -118,35 +119,35 @@ fn a_flipped_bit_in_a_store_that_was_not_closed_costs_the_last_commit_at_most() 
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn a_page_that_is_lost_or_belongs_elsewhere_is_found_or_changes_nothing() {
     const PAGE: usize = 4096;
-    let (bytes, expected, _) = made(true);
+    let (bytes, log, expected) = made(true);
     let mut tally = Tally::default();
     let pages = bytes.len() / PAGE;
     for page in 1..pages {
         let range = page * PAGE..(page + 1) * PAGE;
         let mut zeroed = bytes.clone();
         zeroed[range.clone()].fill(0);
-        tally.look(&format!("page {page} lost"), &zeroed, &expected, None);
+        tally.look(&format!("page {page} lost"), &zeroed, &log, &expected);
         let other = 1 + page * 7 % (pages - 1);
         let mut swapped = bytes.clone();
         swapped.copy_within(other * PAGE..(other + 1) * PAGE, range.start);
         let what = format!("page {other} in place of {page}");
-        tally.look(&what, &swapped, &expected, None);
+        tally.look(&what, &swapped, &log, &expected);
     }
     assert!(tally.refused > 0 && tally.harmless > 0, "{tally:?}");
 }
 
 #[test]
 fn a_store_that_was_cut_or_has_grown_is_found_or_changes_nothing() {
-    let (bytes, expected, _) = made(true);
+    let (bytes, log, expected) = made(true);
     let mut tally = Tally::default();
     for n in 0..400 {
         let length = 1 + n * (bytes.len() - 1) / 400;
         let what = format!("cut to {length} bytes");
-        tally.look(&what, &bytes[..length], &expected, None);
+        tally.look(&what, &bytes[..length], &log, &expected);
         let mut grown = bytes.clone();
         grown.resize(bytes.len() + n * 100 + 1, 0xa5);
         let what = format!("grown to {} bytes", grown.len());
-        tally.look(&what, &grown, &expected, None);
+        tally.look(&what, &grown, &log, &expected);
     }
     assert!(tally.refused > 100, "{tally:?}");
 }
@@ -161,6 +162,8 @@ const PLACE: (Space, PartitionId) = (Space::Strings, PartitionId(0));
 fn with_values(path: &Path, cache_bytes: usize) -> Store {
     let options = StoreOptions {
         cache_bytes,
+        // The commits are too large for this log, and go to the tables.
+        waiting_bytes: CAPACITY,
         ..options(SyncPolicy::Always)
     };
     let mut store = Store::open(path, options).expect("it opens");

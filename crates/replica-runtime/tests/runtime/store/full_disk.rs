@@ -3,9 +3,8 @@
 use replica::api::PartitionId;
 use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{Room, Space, Store, StoreOptions, SyncPolicy};
-use std::path::Path;
 
-use super::{Contents, NEVER, commit, contents, medium::Medium, open, options, started};
+use super::{Contents, NEVER, commit, contents, medium::Media, open, options, started};
 
 #[test]
 fn room_is_what_the_file_system_has_beyond_the_reserve() {
@@ -29,12 +28,12 @@ fn room_is_what_the_file_system_has_beyond_the_reserve() {
 #[test]
 fn a_full_disk_is_reported_and_the_store_opens_again_with_all_that_was_committed() {
     for policy in [SyncPolicy::Always, NEVER, SyncPolicy::None] {
-        let medium = Medium::default();
+        let media = Media::default();
         let mut expected = Contents::new();
-        let mut store = started(medium.clone(), policy);
+        let mut store = started(media.clone(), policy);
         commit(&mut store, 0, &mut expected).expect("there is room");
         store.sync().expect("there is room");
-        medium.limit(Some(0));
+        media.limit(Some(0));
         let committed = |store: &mut Store, number, expected: &mut Contents| {
             commit(store, number, expected).and_then(|()| store.sync())
         };
@@ -54,12 +53,12 @@ fn a_full_disk_is_reported_and_the_store_opens_again_with_all_that_was_committed
         let synced = store.sync();
         assert!(synced.is_err(), "{policy:?}: not all is durable");
         drop(store);
-        medium.limit(None);
-        let store = open(medium.clone(), policy).expect("it opens again");
+        media.limit(None);
+        let store = open(media.clone(), policy).expect("it opens again");
         let left = contents(&store).expect("it is read");
         let mut after = before.clone();
         drop(store);
-        let mut store = started(medium, policy);
+        let mut store = started(media, policy);
         assert!(
             left == before || left == expected,
             "{policy:?}: half a commit"
@@ -73,57 +72,42 @@ fn a_full_disk_is_reported_and_the_store_opens_again_with_all_that_was_committed
 /// The tables have no space for the commits in the log. Neither a start nor a reader needs any.
 #[test]
 fn a_store_starts_and_is_read_on_a_disk_that_is_nearly_full() {
-    let tables = Medium::default();
-    let log = Medium::default();
-    let open = || {
-        let options = options(SyncPolicy::Always);
-        Store::open_media(Path::new("media"), tables.clone(), log.clone(), options)
-            .expect("it opens")
-    };
-    let mut store = open();
+    let media = Media::default();
+    let mut store = started(media.clone(), SyncPolicy::Always);
     let mut expected = Contents::new();
-    store
-        .start(&[])
-        .and_then(|()| store.start_log())
-        .expect("it starts");
     for number in 0..300 {
         commit(&mut store, number * 13, &mut expected).expect("there is room");
     }
     drop(store);
-    tables.limit(Some(0));
-    log.limit(Some(0));
-    let mut store = open();
+    media.limit(Some(0));
+    let mut store = open(media.clone(), SyncPolicy::Always).expect("it opens");
     assert_eq!(contents(&store).expect("it is read"), expected);
     store.start(&[]).expect("it starts");
-    let before = tables.bytes();
+    let before = media.tables.bytes();
     assert_eq!(contents(&store).expect("it is read"), expected);
     store.reader().verify().expect("it is sound");
     commit(&mut store, 5_000, &mut expected).expect("a small commit has room");
     assert_eq!(contents(&store).expect("it is read"), expected);
-    assert!(tables.bytes() == before);
+    assert!(media.tables.bytes() == before);
 }
 
 #[test]
 fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_than_before() {
-    for (closes, has_log) in [(true, true), (true, false), (false, true), (false, false)] {
+    for closes in [true, false] {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("store");
         let mut options = options(SyncPolicy::None);
-        // The disk counts as full, so the deletes stay in the log or the journal.
+        // The disk counts as full, so the deletes stay in the log.
         options.reserve_bytes = u64::MAX;
         let mut store = Store::open(&path, options).expect("it opens");
-        store.start(&[]).expect("it starts");
-        for (keys, value) in [(0..80, Some(vec![7; 100_000])), (0..78, None)] {
-            let changes = keys
-                .map(|key| (Table::Cells, vec![key], value.clone()))
-                .collect();
-            store
-                .commit([(Space::Strings, PartitionId(0), WriteBatch { changes })])
-                .expect("there is room");
-            if has_log {
-                store.start_log().expect("the log starts");
-            }
-        }
+        let batch = |keys: u8, value: Option<Vec<u8>>| {
+            let changes = (0..keys).map(|key| (Table::Cells, vec![key], value.clone()));
+            let changes = changes.collect();
+            [(Space::Strings, PartitionId(0), WriteBatch { changes })]
+        };
+        let values = batch(80, Some(vec![7; 100_000]));
+        store.start(&values).expect("it starts");
+        store.commit(batch(78, None)).expect("there is room");
         if closes {
             store.close().expect("it closes");
         } else {

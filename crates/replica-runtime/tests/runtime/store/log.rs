@@ -1,48 +1,31 @@
 //! The write-ahead log and its checkpoints, under crashes, full disks and concurrent readers.
 
 use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha8Rng};
-use redb::{ReadableDatabase as _, StorageBackend as _};
+use redb::StorageBackend as _;
 use replica::storage::{StorageError, Table, WriteBatch};
 use replica_runtime::disk::{Standing, Store, StoreError, StoreOptions, SyncPolicy};
-use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
-use super::{Contents, NEVER, PLACES, commit, contents, medium::Medium, options};
+use super::{Contents, NEVER, PLACES, commit, contents, medium::Media, options};
 
 /// The smallest log. A checkpoint starts after a few commits.
 pub(crate) const CAPACITY: usize = 64 << 10;
 
-/// The two backends of a store.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Media {
-    pub(crate) tables: Medium,
-    pub(crate) log: Medium,
-}
-
+/// These methods open a store with the smallest log.
 impl Media {
     pub(crate) fn open(&self, policy: SyncPolicy) -> Result<Store, StoreError> {
         let options = StoreOptions {
             waiting_bytes: CAPACITY,
             ..options(policy)
         };
-        let Self { tables, log } = self.clone();
-        Store::open_media(Path::new("media"), tables, log, options)
+        self.clone().open_with(options)
     }
 
     pub(crate) fn start(&self, policy: SyncPolicy) -> Store {
         let mut store = self.open(policy).expect("it opens");
         store.start(&[]).expect("it starts");
-        store.start_log().expect("the log starts");
         store
-    }
-
-    /// Returns what survives a power loss, possibly during a checkpoint. No commit may run, so the log
-    /// can only gain a sync after the tables were copied.
-    pub(crate) fn after_power_loss(&self) -> Self {
-        let tables = self.tables.after_power_loss();
-        let log = self.log.after_power_loss();
-        Self { tables, log }
     }
 
     pub(crate) fn contents(&self) -> Contents {
@@ -108,8 +91,7 @@ fn power_loss_at_any_stage_of_a_checkpoint_leaves_every_commit() {
     }
     store.close().expect("it closes");
     assert_eq!(media.log.len().expect("a length"), 0);
-    let without_log = super::open(media.tables, SyncPolicy::Always).expect("it opens");
-    assert!(contents(&without_log).expect("it is read") == expected);
+    assert!(media.contents() == expected);
 }
 
 /// The tables stop at a chosen sync, so the result does not depend on the checkpoint thread's timing.
@@ -206,12 +188,8 @@ fn shutdown_on_a_full_disk_is_clean_and_keeps_the_log() {
         reserve_bytes: u64::MAX,
         ..options(NEVER)
     };
-    let Media { tables, log } = media.clone();
-    let mut store = Store::open_media(Path::new("media"), tables, log, options).expect("it opens");
-    store
-        .start(&[])
-        .and_then(|()| store.start_log())
-        .expect("it starts");
+    let mut store = media.clone().open_with(options).expect("it opens");
+    store.start(&[]).expect("it starts");
     commit(&mut store, 0, &mut expected).expect("committed");
     store.close().expect("it closes");
     assert_ne!(media.log.len().expect("a length"), 0);
@@ -251,10 +229,7 @@ fn start_without_the_data_discards_the_log() {
     )
     .expect("committed");
     let mut store = media.open(SyncPolicy::Always).expect("it opens");
-    store
-        .start_empty(&[])
-        .and_then(|()| store.start_log())
-        .expect("it starts");
+    store.start_empty(&[]).expect("it starts");
     assert!(media.after_power_loss().contents().is_empty());
 }
 
@@ -283,33 +258,4 @@ fn snapshots_during_checkpoints_each_hold_the_state_after_some_commit() {
         let copy = Store::open(&path(number).join("store"), options(SyncPolicy::Always));
         assert!(states.contains(&contents(&copy.expect("it opens")).expect("it is read")));
     }
-}
-
-#[test]
-fn store_of_an_earlier_release_gets_a_log_that_version_0_1_1_reads() -> Result<(), redb::Error> {
-    let record = redb::TableDefinition::<&[u8], &[u8]>::new("store");
-    let open = |media: &Media| redb::Database::builder().create_with_backend(media.tables.clone());
-    let media = Media::default();
-    let mut expected = Contents::new();
-    media.start(SyncPolicy::Always).close().expect("it closes");
-    let database = open(&media)?;
-    let transaction = database.begin_write()?;
-    transaction
-        .open_table(record)?
-        .retain(|key, _| key == b"state")?;
-    transaction.commit()?;
-    drop(database);
-
-    let mut store = media.start(SyncPolicy::Always);
-    commit(&mut store, 1, &mut expected).expect("committed");
-    let crashed = media.after_power_loss();
-    assert_eq!(crashed.contents(), expected);
-    assert_ne!(crashed.log.bytes()[512..528], [0; 16], "the second slot");
-    let database = open(&crashed)?;
-    let state = database
-        .begin_read()?
-        .open_table(record)?
-        .get(&b"state"[..])?;
-    assert_eq!(state.expect("a record").value()[0], 4, "the format");
-    Ok(())
 }

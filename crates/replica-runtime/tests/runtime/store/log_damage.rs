@@ -5,8 +5,7 @@ use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{HeadStart, Standing, Store, StoreError, StoreFile, SyncPolicy};
 use std::fs;
 
-use super::log::Media;
-use super::{Contents, PLACES, commit, contents, medium::Medium, options};
+use super::{Contents, PLACES, commit, contents, medium::Media, options};
 
 /// The offset of the first record, and the size of each record here.
 const RING: usize = 8192;
@@ -35,9 +34,7 @@ fn running() -> (Media, Store, Vec<Contents>) {
 
 /// Opens a store with these bytes. Returns its contents, or `None` if it is reported as corrupt.
 fn open(tables: &[u8], log: &[u8]) -> Option<Contents> {
-    let tables = Medium::holding(tables);
-    let log = Medium::holding(log);
-    match (Media { tables, log }).open(SyncPolicy::Always) {
+    match Media::holding(tables, log).open(SyncPolicy::Always) {
         Ok(store) => Some(contents(&store).expect("it is read")),
         Err(StoreError::Damaged { .. }) => None,
         Err(error) => panic!("{error}"),
@@ -153,7 +150,9 @@ fn salvage_applies_an_intact_log_and_the_records_before_a_corrupt_one() {
         store.start(&[]).expect("it starts");
         put(&mut store, 0, 0);
         put(&mut store, 1, 1);
-        store.start_log().expect("the log starts");
+        store.close().expect("it closes");
+        let mut store = file.open().expect("it opens").store;
+        store.start(&[]).expect("it starts");
         put(&mut store, 0, 2);
         put(&mut store, 1, 3);
         let mut expected = contents(&store).expect("it is read");

@@ -1,14 +1,80 @@
 //! A medium that keeps only what was synced, and that can be full, refuse, and be altered.
 
-use redb::StorageBackend;
+use redb::{Database, Error, StorageBackend, WriteTransaction};
+use replica_runtime::disk::{Store, StoreError, StoreOptions};
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// How long a sync takes at most while syncs are held up.
 const LONGEST_SYNC: Duration = Duration::from_secs(40);
+
+/// The two backends of a store.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Media {
+    pub(crate) tables: Medium,
+    pub(crate) log: Medium,
+}
+
+impl Media {
+    pub(crate) fn holding(tables: &[u8], log: &[u8]) -> Self {
+        let tables = Medium::holding(tables);
+        let log = Medium::holding(log);
+        Self { tables, log }
+    }
+
+    pub(crate) fn open_with(self, options: StoreOptions) -> Result<Store, StoreError> {
+        Store::open_media(Path::new("media"), self.tables, self.log, options)
+    }
+
+    /// Returns what survives a power loss, possibly during a checkpoint. No commit may run, so the log
+    /// can only gain a sync after the tables were copied.
+    pub(crate) fn after_power_loss(&self) -> Self {
+        let tables = self.tables.after_power_loss();
+        let log = self.log.after_power_loss();
+        Self { tables, log }
+    }
+
+    /// Returns what survives the end of the process: everything that was written.
+    pub(crate) fn after_kill(&self) -> Self {
+        Self::holding(&self.tables.bytes(), &self.log.bytes())
+    }
+
+    /// Allows this many more writes, resizes and syncs of both backends, and makes all later ones fail.
+    pub(crate) fn stop_after(&self, operations: i64) {
+        let left = Arc::new(AtomicI64::new(operations));
+        for medium in self.both() {
+            medium.state.lock().expect("not poisoned").operations_left = Some(Arc::clone(&left));
+        }
+    }
+
+    /// Applies [`Medium::limit`] to both backends.
+    pub(crate) fn limit(&self, more: Option<usize>) {
+        self.both().for_each(|medium| medium.limit(more));
+    }
+
+    /// Returns the syncs of both backends so far.
+    pub(crate) fn syncs(&self) -> u64 {
+        self.both().map(Medium::syncs).sum()
+    }
+
+    /// Makes every sync of both backends fail from now on.
+    pub(crate) fn fail(&self) {
+        self.both().for_each(Medium::fail);
+    }
+
+    /// Sets whether the syncs of both backends wait.
+    pub(crate) fn hold_up(&self, is_held_up: bool) {
+        self.both().for_each(|medium| medium.hold_up(is_held_up));
+    }
+
+    fn both(&self) -> impl Iterator<Item = &Medium> {
+        [&self.tables, &self.log].into_iter()
+    }
+}
 
 /// A medium with a volatile cache: writes reach what survives only when they are synced.
 #[derive(Debug, Clone, Default)]
@@ -31,9 +97,20 @@ struct State {
     capacity: Option<usize>,
     /// Syncs so far.
     syncs: u64,
+    /// How many more operations may change this medium, or another that shares the counter.
+    operations_left: Option<Arc<AtomicI64>>,
 }
 
 impl State {
+    fn count_operation(&self) -> io::Result<()> {
+        match &self.operations_left {
+            Some(left) if left.fetch_sub(1, Ordering::Relaxed) <= 0 => {
+                Err(io::Error::other("the process has ended"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn sync(&mut self) {
         self.syncs += 1;
         let length = self.volatile.len();
@@ -65,6 +142,22 @@ impl Medium {
     /// What a reader sees.
     pub(crate) fn bytes(&self) -> Vec<u8> {
         self.state.lock().expect("not poisoned").volatile.clone()
+    }
+
+    /// Runs `edit` on the redb database that this medium holds, and commits its changes.
+    pub(crate) fn edit<T>(&self, edit: impl FnOnce(&WriteTransaction) -> Result<T, Error>) -> T {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, self.bytes()).expect("written");
+        let database = Database::create(&file).expect("a database");
+        let transaction = database.begin_write().expect("a transaction");
+        let result = edit(&transaction).expect("edited");
+        transaction.commit().expect("committed");
+        drop(database);
+        let bytes = std::fs::read(&file).expect("read");
+        self.set_len(bytes.len() as u64).expect("resized");
+        self.write(0, &bytes).expect("written");
+        self.sync_data().expect("synced");
+        result
     }
 
     /// Lets the medium grow by so many bytes and no more; `None` lifts the limit.
@@ -129,6 +222,7 @@ impl StorageBackend for Medium {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let len = usize::try_from(len).map_err(io::Error::other)?;
         let mut state = self.state.lock().expect("not poisoned");
+        state.count_operation()?;
         if state.capacity.is_some_and(|capacity| len > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -144,6 +238,7 @@ impl StorageBackend for Medium {
             std::thread::sleep(Duration::from_millis(1));
         }
         let mut state = self.state.lock().expect("not poisoned");
+        state.count_operation()?;
         if state.max_syncs == Some(state.syncs) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -154,6 +249,7 @@ impl StorageBackend for Medium {
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let mut state = self.state.lock().expect("not poisoned");
+        state.count_operation()?;
         let target = state.volatile.get_mut(start..start + data.len());
         target
             .ok_or(io::ErrorKind::UnexpectedEof)?

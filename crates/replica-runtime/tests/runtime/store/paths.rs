@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::fs;
 use std::path::Path;
 
-use super::{Contents, commit, medium::Medium, options, started};
+use super::{Contents, commit, medium::Media, options, started};
 
 #[track_caller]
 fn assert_names<T>(result: Result<T, impl Display>, path: &Path) {
@@ -15,11 +15,11 @@ fn assert_names<T>(result: Result<T, impl Display>, path: &Path) {
 
 #[test]
 fn failed_commit_names_the_store() {
-    let medium = Medium::default();
-    let mut store = started(medium.clone(), SyncPolicy::Always);
-    medium.fail();
+    let media = Media::default();
+    let mut store = started(media.clone(), SyncPolicy::Always);
+    media.fail();
     let committed = commit(&mut store, 1, &mut Contents::new());
-    assert_names(committed, Path::new("medium"));
+    assert_names(committed, Path::new("media"));
 }
 
 #[test]

@@ -6,23 +6,22 @@ use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{
     HeadStart, Space, Standing, Store, StoreError, StoreOwner, SyncPolicy,
 };
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::{Contents, NEVER, OWNER, commit, contents, medium::Medium, open, options, started};
+use super::{Contents, NEVER, OWNER, commit, contents, medium::Media, open, options, started};
 
 const POLICIES: [SyncPolicy; 3] = [SyncPolicy::Always, NEVER, SyncPolicy::None];
 
 #[test]
 fn a_new_store_has_nothing_until_it_is_started() {
-    let medium = Medium::default();
+    let media = Media::default();
     for _ in 0..3 {
-        let store = open(medium.clone(), SyncPolicy::Always).expect("it opens");
+        let store = open(media.clone(), SyncPolicy::Always).expect("it opens");
         assert_eq!(store.standing(), Standing::Empty);
         drop(store);
     }
-    drop(started(medium.clone(), SyncPolicy::Always));
-    let store = open(medium, SyncPolicy::Always).expect("it opens");
+    drop(started(media.clone(), SyncPolicy::Always));
+    let store = open(media, SyncPolicy::Always).expect("it opens");
     assert_eq!(store.standing(), Standing::Intact);
 }
 
@@ -30,9 +29,9 @@ fn a_new_store_has_nothing_until_it_is_started() {
 fn an_unclean_stop_costs_the_identity_under_weak_policies_whatever_is_configured_later() {
     for policy in POLICIES {
         for later in POLICIES {
-            let medium = Medium::default();
-            drop(started(medium.clone(), policy));
-            let found = open(medium.clone(), later).expect("it opens");
+            let media = Media::default();
+            drop(started(media.clone(), policy));
+            let found = open(media.clone(), later).expect("it opens");
             let expected = match policy {
                 SyncPolicy::Always => Standing::Intact,
                 _ => Standing::HeadStart(HeadStart::UncleanStop),
@@ -41,11 +40,11 @@ fn an_unclean_stop_costs_the_identity_under_weak_policies_whatever_is_configured
             assert!(!found.was_closed_properly());
             drop(found);
             // Looking at it has changed nothing.
-            let mut store = open(medium.clone(), later).expect("it opens");
+            let mut store = open(media.clone(), later).expect("it opens");
             assert_eq!(store.standing(), expected);
             store.start(&[]).expect("it starts");
             store.close().expect("it closes");
-            let store = open(medium, policy).expect("it opens");
+            let store = open(media, policy).expect("it opens");
             assert_eq!(store.standing(), Standing::Intact);
             assert!(store.was_closed_properly());
         }
@@ -55,14 +54,14 @@ fn an_unclean_stop_costs_the_identity_under_weak_policies_whatever_is_configured
 #[test]
 fn a_start_is_durable_under_every_policy() {
     for policy in POLICIES {
-        let medium = Medium::default();
+        let media = Media::default();
         let place = (Space::Strings, PartitionId(0));
         let batch = WriteBatch {
             changes: vec![(Table::Meta, b"state".to_vec(), Some(b"first".to_vec()))],
         };
-        let mut store = open(medium.clone(), policy).expect("it opens");
+        let mut store = open(media.clone(), policy).expect("it opens");
         store.start(&[(place.0, place.1, batch)]).expect("started");
-        let survived = open(medium.after_power_loss(), policy).expect("it opens");
+        let survived = open(media.after_power_loss(), policy).expect("it opens");
         assert_eq!(
             contents(&survived).expect("it is read").len(),
             1,
@@ -75,11 +74,11 @@ fn a_start_is_durable_under_every_policy() {
 /// Who asks runs on a thread that serves clients.
 #[test]
 fn whether_a_commit_waits_is_told_without_waiting() {
-    let medium = Medium::default();
-    let mut store = started(medium.clone(), NEVER);
+    let media = Media::default();
+    let mut store = started(media.clone(), NEVER);
     commit(&mut store, 1, &mut Contents::new()).expect("it stays in memory");
     assert!(!store.waits());
-    medium.hold_up(true);
+    media.hold_up(true);
     let reader = store.reader();
     std::thread::scope(|scope| {
         let verified = scope.spawn(|| reader.verify());
@@ -87,25 +86,25 @@ fn whether_a_commit_waits_is_told_without_waiting() {
         while !store.waits() {
             assert!(Instant::now() < deadline, "it is told when it is over");
         }
-        medium.hold_up(false);
+        media.hold_up(false);
         verified.join().expect("no panic").expect("it is sound");
     });
 }
 
 #[test]
 fn a_start_without_the_data_removes_it_together_with_the_first_state() {
-    let medium = Medium::default();
+    let media = Media::default();
     let mut expected = Contents::new();
-    let mut store = started(medium.clone(), SyncPolicy::Always);
+    let mut store = started(media.clone(), SyncPolicy::Always);
     for number in 0..20 {
         commit(&mut store, number, &mut expected).expect("committed");
     }
     drop(store);
-    let mut store = open(medium.clone(), SyncPolicy::Always).expect("it opens");
+    let mut store = open(media.clone(), SyncPolicy::Always).expect("it opens");
     assert_eq!(contents(&store).expect("it is read"), expected);
     store.start_empty(&[]).expect("it starts");
     assert_eq!(contents(&store).expect("it is read"), Contents::new());
-    let survived = open(medium.after_power_loss(), SyncPolicy::Always).expect("it opens");
+    let survived = open(media.after_power_loss(), SyncPolicy::Always).expect("it opens");
     assert_eq!(contents(&survived).expect("it is read"), Contents::new());
 }
 
@@ -116,24 +115,24 @@ fn lost_power_takes_what_the_policy_says() {
         (NEVER, true),
         (SyncPolicy::None, true),
     ] {
-        let medium = Medium::default();
+        let media = Media::default();
         let mut expected = Contents::new();
-        let mut store = started(medium.clone(), policy);
+        let mut store = started(media.clone(), policy);
         for number in 0..10 {
             commit(&mut store, number, &mut expected).expect("committed");
             if !synced {
-                let survived = open(medium.after_power_loss(), policy).expect("it opens");
+                let survived = open(media.after_power_loss(), policy).expect("it opens");
                 let survived = contents(&survived).expect("it is read");
                 assert_eq!(survived, expected, "{policy:?} after commit {number}");
             }
         }
         if synced {
-            let syncs = medium.syncs();
+            let syncs = media.syncs();
             store.sync().expect("synced");
-            assert!(medium.syncs() > syncs);
+            assert!(media.syncs() > syncs);
             store.sync().expect("nothing to do");
         }
-        let survived = open(medium.after_power_loss(), policy).expect("it opens");
+        let survived = open(media.after_power_loss(), policy).expect("it opens");
         assert_eq!(
             contents(&survived).expect("it is read"),
             expected,
@@ -144,8 +143,8 @@ fn lost_power_takes_what_the_policy_says() {
 
 #[test]
 fn under_an_interval_every_crash_leaves_what_some_sync_left() {
-    let medium = Medium::default();
-    let mut store = started(medium.clone(), NEVER);
+    let media = Media::default();
+    let mut store = started(media.clone(), NEVER);
     let mut expected = Contents::new();
     let mut synced = Contents::new();
     for number in 0..60 {
@@ -154,7 +153,7 @@ fn under_an_interval_every_crash_leaves_what_some_sync_left() {
             store.sync().expect("synced");
             synced = expected.clone();
         }
-        let survived = open(medium.after_power_loss(), NEVER).expect("it opens");
+        let survived = open(media.after_power_loss(), NEVER).expect("it opens");
         assert_eq!(
             contents(&survived).expect("it is read"),
             synced,
@@ -166,8 +165,8 @@ fn under_an_interval_every_crash_leaves_what_some_sync_left() {
 
 #[test]
 fn a_sync_in_the_background_keeps_what_was_committed_before_it() {
-    let medium = Medium::default();
-    let mut store = started(medium.clone(), NEVER);
+    let media = Media::default();
+    let mut store = started(media.clone(), NEVER);
     let mut expected = Contents::new();
     for number in 0..20 {
         commit(&mut store, number, &mut expected).expect("committed");
@@ -179,33 +178,32 @@ fn a_sync_in_the_background_keeps_what_was_committed_before_it() {
     }
     // Waits for what is under way; what came after it is in memory and lost with the process.
     drop(store);
-    let survived = open(medium.after_power_loss(), NEVER).expect("it opens");
+    let survived = open(media.after_power_loss(), NEVER).expect("it opens");
     assert_eq!(contents(&survived).expect("it is read"), before);
 }
 
 #[test]
 fn commits_that_wait_are_read_and_bounded() {
-    let medium = Medium::default();
+    let media = Media::default();
     let options = replica_runtime::disk::StoreOptions {
         waiting_bytes: 2_000,
         ..options(NEVER)
     };
-    let mut store =
-        Store::open_medium(Path::new("medium"), medium.clone(), options).expect("it opens");
+    let mut store = media.clone().open_with(options).expect("it opens");
     store.start(&[]).expect("it starts");
     let mut expected = Contents::new();
-    let syncs = medium.syncs();
+    let syncs = media.syncs();
     for number in 0..100 {
         commit(&mut store, number, &mut expected).expect("committed");
     }
-    assert!(medium.syncs() > syncs, "no more than the limit waits");
+    assert!(media.syncs() > syncs, "no more than the limit waits");
     assert_eq!(contents(&store).expect("it is read"), expected);
 }
 
 #[test]
 fn a_store_of_another_owner_and_a_file_of_another_program_are_refused() {
-    let medium = Medium::default();
-    drop(started(medium.clone(), SyncPolicy::Always));
+    let media = Media::default();
+    drop(started(media.clone(), SyncPolicy::Always));
     let owner = StoreOwner {
         node: NodeId(2),
         ..OWNER
@@ -214,22 +212,16 @@ fn a_store_of_another_owner_and_a_file_of_another_program_are_refused() {
         owner,
         ..options(SyncPolicy::Always)
     };
-    let refused = Store::open_medium(Path::new("medium"), medium, other);
+    let refused = media.open_with(other);
     assert!(
         matches!(refused, Err(StoreError::Owner { .. })),
         "{refused:?}"
     );
 
-    let medium = Medium::default();
-    let database = redb::Database::builder()
-        .create_with_backend(medium.clone())
-        .expect("a database");
-    let transaction = database.begin_write().expect("a transaction");
+    let media = Media::default();
     let table: redb::TableDefinition<'_, u64, u64> = redb::TableDefinition::new("theirs");
-    drop(transaction.open_table(table).expect("a table"));
-    transaction.commit().expect("committed");
-    drop(database);
-    let refused = open(medium, SyncPolicy::Always);
+    media.tables.edit(|it| Ok(it.open_table(table).map(drop)?));
+    let refused = open(media, SyncPolicy::Always);
     assert!(
         matches!(refused, Err(StoreError::Foreign { .. })),
         "{refused:?}"
@@ -250,17 +242,17 @@ fn a_store_that_is_open_is_in_use() {
 
 #[test]
 fn commits_start_to_wait_if_a_background_sync_hangs() {
-    let medium = Medium::default();
-    let mut store = started(medium.clone(), NEVER);
+    let media = Media::default();
+    let mut store = started(media.clone(), NEVER);
     commit(&mut store, 1, &mut Contents::new()).expect("it stays in memory");
-    medium.hold_up(true);
+    media.hold_up(true);
     store.sync_soon([]).expect("the sync starts");
     std::thread::sleep(Duration::from_millis(10_100));
     assert!(store.waits());
-    medium.fail();
+    media.fail();
     std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(200));
-        medium.hold_up(false);
+        media.hold_up(false);
     });
     store
         .sync_soon([])

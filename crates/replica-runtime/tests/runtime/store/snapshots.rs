@@ -66,7 +66,7 @@ fn a_restored_snapshot_holds_what_the_store_held_and_not_its_identity() {
         assert_eq!(manifest, report.manifest);
         let data = place.path("data");
         restore_snapshot(&report.path, &data, None).expect("it is restored");
-        assert_eq!(place.names(), ["data", "snapshot", "store"]);
+        assert_eq!(place.names(), ["data", "snapshot", "store", "store.log"]);
         let (dir, mut store) = restored(&data, OWNER.node);
         assert!(dir.has_started());
         assert_eq!(dir.cluster(), Some(OWNER.cluster));
@@ -93,7 +93,10 @@ fn a_slash_at_the_end_of_a_directory_changes_nothing() {
         let (_dir, store) = restored(data, OWNER.node);
         assert_eq!(contents(&store).expect("it is read"), expected);
     }
-    assert_eq!(place.names(), ["empty", "new", "snapshot", "store"]);
+    assert_eq!(
+        place.names(),
+        ["empty", "new", "snapshot", "store", "store.log"]
+    );
 }
 
 #[test]
@@ -225,7 +228,7 @@ fn interrupted_snapshot_cannot_be_restored_and_is_replaced_by_the_next() {
     fs::write(partial.join("store"), "half").expect("written");
     assert!(restore_snapshot(&partial, &place.path("data"), None).is_err());
     store.snapshot(&place.path("snapshot")).expect("it is made");
-    assert_eq!(place.names(), ["snapshot", "store"]);
+    assert_eq!(place.names(), ["snapshot", "store", "store.log"]);
 }
 
 #[test]
@@ -267,7 +270,7 @@ fn a_damaged_snapshot_is_refused_and_nothing_is_left() {
             ),
             "{refused:?}"
         );
-        assert_eq!(place.names(), ["snapshot", "store"]);
+        assert_eq!(place.names(), ["snapshot", "store", "store.log"]);
     }
     fs::write(&file, bytes).expect("written");
     let manifest = snapshot.join("snapshot.json");
@@ -275,7 +278,7 @@ fn a_damaged_snapshot_is_refused_and_nothing_is_left() {
         fs::write(&manifest, text).expect("written");
         assert!(restore_snapshot(&snapshot, &data, None).is_err(), "{text}");
     }
-    assert_eq!(place.names(), ["snapshot", "store"]);
+    assert_eq!(place.names(), ["snapshot", "store", "store.log"]);
 }
 
 #[test]
@@ -285,5 +288,5 @@ fn a_snapshot_cannot_have_the_name_of_what_another_would_remove() {
     let refused = store.snapshot(&place.path("daily.partial"));
     let refused = refused.expect_err("`daily` would remove it").to_string();
     assert!(refused.contains("unfinished"), "{refused}");
-    assert_eq!(place.names(), ["store"]);
+    assert_eq!(place.names(), ["store", "store.log"]);
 }

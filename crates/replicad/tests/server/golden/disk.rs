@@ -19,7 +19,7 @@ use replicad::store::ConflictPolicy;
 use std::fs;
 use std::path::Path;
 
-use super::files::{Row, check, check_lines};
+use super::files::{Row, check, check_lines, from_hex};
 use super::values::{Frozen, bytes};
 
 const OWNER: StoreOwner = StoreOwner {
@@ -89,6 +89,26 @@ fn rows(of: &str, store: &Path) -> Vec<Row> {
     rows
 }
 
+/// Inserts rows, as they lie in the file, into a table of a store that is not open.
+fn insert(store: &Path, table: &str, rows: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) {
+    let database = Database::open(store).expect("it opens");
+    let transaction = database.begin_write().expect("it begins");
+    let definition = TableDefinition::<&[u8], &[u8]>::new(table);
+    let mut table = transaction.open_table(definition).expect("a table");
+    for (key, value) in rows {
+        table.insert(&key[..], &value[..]).expect("inserted");
+    }
+    drop(table);
+    transaction.commit().expect("committed");
+}
+
+/// Creates a store as versions 0.1.2 to 0.1.5 did. Their record has one more row, which is not read.
+fn create(path: &Path) {
+    drop(Store::open(path, StoreOptions::new(OWNER)).expect("a new store"));
+    let row = (b"separate slots".to_vec(), from_hex("54e3bce6964b6260"));
+    insert(path, "store", [row]);
+}
+
 /// Returns the rows of a store that was closed.
 fn stored<S: Frozen>(of: &str, with_types: bool) -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -97,7 +117,8 @@ fn stored<S: Frozen>(of: &str, with_types: bool) -> Vec<Row> {
         policy: SyncPolicy::Always,
         ..StoreOptions::new(OWNER)
     };
-    let mut store = Store::open(&path, options).expect("a new store");
+    create(&path);
+    let mut store = Store::open(&path, options).expect("it opens");
     store.start(&[]).expect("it starts");
     commit::<S>(Space::Strings, &mut store);
     if with_types {
@@ -157,23 +178,14 @@ fn the_pieces_of_a_long_value_are_frozen() {
 fn the_frozen_rows_of_a_journal_become_the_frozen_rows_of_the_tables() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("store");
-    let open = || Store::open(&path, StoreOptions::new(OWNER)).expect("it opens");
-    open().start(&[]).expect("it starts");
-    let database = Database::open(&path).expect("it opens");
-    let transaction = database.begin_write().expect("it begins");
-    for (number, line) in (0_u64..).zip(include_str!("../../golden/files/journal.txt").lines()) {
+    create(&path);
+    let lines = include_str!("../../golden/files/journal.txt").lines();
+    let journal = (0_u64..).zip(lines).map(|(number, line)| {
         let (_, hex) = line.split_once(' ').expect("a name and bytes");
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
-        let row: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-        let journal = transaction.open_table(TableDefinition::<&[u8], &[u8]>::new("journal"));
-        let mut journal = journal.expect("a table");
-        journal
-            .insert(&number.to_be_bytes()[..], &row[..])
-            .expect("inserted");
-    }
-    transaction.commit().expect("committed");
-    drop(database);
-    let mut store = open();
+        (number.to_be_bytes().to_vec(), from_hex(hex))
+    });
+    insert(&path, "journal", journal);
+    let mut store = Store::open(&path, StoreOptions::new(OWNER)).expect("it opens");
     store.start(&[]).expect("it starts");
     store.close().expect("it closes");
     assert_eq!(rows("lww", &path), stored::<Lww>("lww", true));

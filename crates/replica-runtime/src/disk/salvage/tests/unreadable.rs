@@ -49,12 +49,12 @@ impl Disk {
     fn open(&self) -> Result<Store, StoreError> {
         let mut options = StoreOptions::new(OWNER);
         options.cache_bytes = 0;
-        Store::open_medium(Path::new("store"), self.clone(), options)
+        Store::open_media(Path::new("store"), self.clone(), Medium::default(), options)
     }
 
     fn salvage(&self) -> Result<Option<Salvage<'static>>, StoreError> {
         let medium = Arc::new(self.clone());
-        Salvage::of(medium, &Location::Nowhere, Path::new("store"), OWNER)
+        Salvage::of(medium, &log_holding(&[]), Path::new("store"), OWNER)
     }
 }
 
