@@ -1,31 +1,7 @@
-//! Disk storage: the store with all data of a node, and the data directory that contains it.
+//! The data directory of a node: its settings, its errors, and restoring it from a snapshot.
 //!
-//! [`Store`] is one database file and its write-ahead log. It commits one batch of changes, across all partitions of both keyspaces,
-//! in one transaction (group commit). [`SyncPolicy`] determines how much a crash can lose.
-//! [`PartitionStore`] exposes one partition as a [`replica::Storage`], from which a node can be
-//! restored.
-//!
-//! # Start-up state
-//!
-//! The store records which node it belongs to and how that node last stopped, in the same
-//! transactions as the data. From this record, [`Store::standing`] tells three cases apart:
-//!
-//! - The data is complete. The node keeps its incarnation, and so its replica ID, unless it uses
-//!   gossip or the store may be a copy.
-//! - The data may lack writes. The node starts a new incarnation, and uses the data only to shorten
-//!   its recovery.
-//! - The store has no data.
-//!
-//! The second case covers a restored snapshot, and a shutdown that may have lost acknowledged
-//! writes. The store detects both from its record, regardless of the current configuration.
-//!
-//! # Corruption
-//!
-//! The store checks every page when it is opened, and every entry when it is read. An entry's
-//! checksum covers its key and value, and a scan also checks the number and order of entries.
-//! Corruption is reported as a distinct error. [`StoreFile`] then quarantines the file and builds a
-//! new store from the intact partitions. The other partitions recover as they do after any data
-//! loss.
+//! [`SyncPolicy`] determines how much a crash can lose. [`restore_snapshot`] creates a data directory
+//! from a [snapshot](crate::Node::snapshot).
 
 mod backend;
 mod changes;
@@ -40,6 +16,7 @@ mod hold;
 mod journal;
 mod log;
 mod long_values;
+mod medium;
 mod metrics;
 mod node_dir;
 mod options;
@@ -60,19 +37,29 @@ mod store;
 mod store_file;
 mod tables;
 
-pub use create::{create_directory, create_file, sync_directory};
-pub use error::{DAMAGED_STORES, StoreError};
-pub use metrics::{Histogram, StoreMetrics};
-pub use node_dir::{NodeDir, NodeDirError};
-pub use options::{StoreOptions, StoreOwner, StoreSettings, SyncPolicy};
+pub use error::StoreError;
+pub use node_dir::NodeDirError;
+pub use options::{StoreOwner, StoreSettings, SyncPolicy};
 pub(crate) use panics::caught;
-pub use panics::is_panic_caught;
-pub use partition_store::PartitionStore;
-pub use reader::StoreReader;
-pub use reserve::Room;
 pub use restore::{RestoreError, restore_snapshot};
-pub use snapshot::{SnapshotManifest, SnapshotReport, read_snapshot_manifest};
-pub use space::Space;
-pub use state::{HeadStart, Standing};
-pub use store::Store;
-pub use store_file::{OpenedStore, PutAside, StoreFile};
+pub use snapshot::{SnapshotManifest, SnapshotReport};
+
+// For `replicad`, the benchmarks and the tests. Any release may change these.
+#[doc(hidden)]
+pub use {
+    create::{create_directory, create_file, sync_directory},
+    error::DAMAGED_STORES,
+    medium::Backend,
+    metrics::{Histogram, StoreMetrics},
+    node_dir::NodeDir,
+    options::StoreOptions,
+    panics::is_panic_caught,
+    partition_store::PartitionStore,
+    reader::StoreReader,
+    reserve::Room,
+    snapshot::read_snapshot_manifest,
+    space::Space,
+    state::{HeadStart, Standing},
+    store::Store,
+    store_file::{OpenedStore, PutAside, StoreFile},
+};

@@ -36,6 +36,7 @@ fn disk_modules_import_only_from_lower_modules() {
         "reserve",
         "hold",
         "backend",
+        "medium",
         "entry",
         "changes",
         "journal",

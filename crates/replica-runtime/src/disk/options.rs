@@ -27,8 +27,7 @@ pub enum SyncPolicy {
     Always,
     /// Commits are synced in batches, at most this long after they were made.
     ///
-    /// The caller must call [`Store::sync_soon`](super::Store::sync_soon) in time. The store is
-    /// consistent after any crash.
+    /// The store is consistent after any crash.
     Interval(Duration),
     /// Commits are written but never synced. A power loss can corrupt the store, and the store
     /// detects this.

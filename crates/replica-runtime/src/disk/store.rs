@@ -1,7 +1,33 @@
 //! The store of a node: a database file and its log.
+//!
+//! A [`Store`] commits one batch of changes, across all partitions of both keyspaces, atomically
+//! (group commit). [`PartitionStore`] exposes one partition as a [`replica::Storage`], from which a
+//! node can be restored.
+//!
+//! # Start-up state
+//!
+//! The store records which node it belongs to and how that node last stopped, in the same
+//! transactions as the data. From this record, [`Store::standing`] tells three cases apart:
+//!
+//! - The data is complete. The node keeps its incarnation, and so its replica ID, unless it uses
+//!   gossip or the store may be a copy.
+//! - The data may lack writes. The node starts a new incarnation, and uses the data only to shorten
+//!   its recovery.
+//! - The store has no data.
+//!
+//! The second case covers a restored snapshot, and a shutdown that may have lost acknowledged
+//! writes. The store detects both from its record, regardless of the current configuration.
+//!
+//! # Corruption
+//!
+//! The store checks every page when it is opened, and every entry when it is read. An entry's
+//! checksum covers its key and value, and a scan also checks the number and order of entries.
+//! Corruption is reported as a distinct error. [`StoreFile`](super::StoreFile) then quarantines the file and builds a
+//! new store from the intact partitions. The other partitions recover as they do after any data
+//! loss.
 
+use redb::Database;
 use redb::backends::FileBackend;
-use redb::{Database, StorageBackend};
 use replica::api::PartitionId;
 use replica::layout::Layout;
 use replica::protocol::{Node, Now, Start};
@@ -18,6 +44,7 @@ use super::database::guarded_open;
 use super::engine::Engine;
 use super::error::{AtPath as _, StoreError};
 use super::log::{Location, log_path};
+use super::medium::{Backend, Custom};
 use super::options::{StoreOptions, SyncPolicy};
 use super::page_cache::PageCache;
 use super::partition_store::PartitionStore;
@@ -89,14 +116,14 @@ impl Store {
     /// Fails in the same cases as [`open`](Self::open).
     pub fn open_media(
         path: &Path,
-        medium: impl StorageBackend,
-        log: impl StorageBackend,
+        medium: impl Backend,
+        log: impl Backend,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
         let engine = Arc::new(Engine::open(
             path,
-            Arc::new(medium),
-            Location::Medium(Arc::new(log)),
+            Arc::new(Custom(medium)),
+            Location::Medium(Arc::new(Custom(log))),
             PageCache::default(),
             Reserve::default(),
             options,

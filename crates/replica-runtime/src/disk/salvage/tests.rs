@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::*;
 use crate::cluster::ClusterId;
 use crate::disk::log::log_path;
+use crate::disk::medium::{Backend, Custom};
 use crate::disk::{HeadStart, Standing, Store, StoreOptions, SyncPolicy};
 
 const OWNER: StoreOwner = StoreOwner {
@@ -151,7 +152,7 @@ impl Medium {
     }
 }
 
-impl StorageBackend for Medium {
+impl Backend for Medium {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
     }
@@ -179,7 +180,7 @@ fn open(medium: Medium) -> Result<Store, StoreError> {
 }
 
 fn log_holding(bytes: &[u8]) -> Location {
-    Location::Medium(Arc::new(Medium::holding(bytes)))
+    Location::Medium(Arc::new(Custom(Medium::holding(bytes))))
 }
 
 fn contents(store: &Store) -> Result<Contents, StorageError> {
@@ -205,14 +206,14 @@ fn saved(bytes: &[u8]) -> Option<(Store, BTreeSet<Place>)> {
 
 fn saved_with_log(bytes: &[u8], log: &[u8]) -> Option<(Store, BTreeSet<Place>)> {
     let salvage = Salvage::of(
-        Arc::new(Medium::holding(bytes)),
+        Arc::new(Custom(Medium::holding(bytes))),
         &log_holding(log),
         Path::new("damaged"),
         OWNER,
     );
     let salvage = salvage.expect("it is read and ours")?;
     let medium = Medium::default();
-    let saved = salvage.save(medium.clone(), Path::new("saved"));
+    let saved = salvage.save(Custom(medium.clone()), Path::new("saved"));
     let saved = saved.expect("it is written");
     Some((open(medium).expect("what was saved is sound"), saved))
 }
@@ -432,7 +433,7 @@ fn salvage_skips_an_invalid_file_and_refuses_the_store_of_another_node() {
         ..OWNER
     };
     let refused = Salvage::of(
-        Arc::new(Medium::holding(&made.bytes)),
+        Arc::new(Custom(Medium::holding(&made.bytes))),
         &log_holding(&[]),
         Path::new("damaged"),
         other,
@@ -443,7 +444,7 @@ fn salvage_skips_an_invalid_file_and_refuses_the_store_of_another_node() {
 /// Puts an entry into a table as the engine does, without a look at anything else.
 fn insert(bytes: &[u8], table: &str, key: &[u8], stored: &[u8]) -> Vec<u8> {
     let medium = Medium::holding(bytes);
-    let database = Database::builder().create_with_backend(medium.clone());
+    let database = Database::builder().create_with_backend(Custom(medium.clone()));
     let database = database.expect("it opens");
     let transaction = database.begin_write().expect("it begins");
     let definition = TableDefinition::<&[u8], &[u8]>::new(table);

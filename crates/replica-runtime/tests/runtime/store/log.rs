@@ -1,9 +1,8 @@
 //! The write-ahead log and its checkpoints, under crashes, full disks and concurrent readers.
 
 use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha8Rng};
-use redb::StorageBackend as _;
 use replica::storage::{StorageError, Table, WriteBatch};
-use replica_runtime::disk::{Standing, Store, StoreError, StoreOptions, SyncPolicy};
+use replica_runtime::disk::{Backend as _, Standing, Store, StoreError, StoreOptions, SyncPolicy};
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 

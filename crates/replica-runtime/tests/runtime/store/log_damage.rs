@@ -1,8 +1,9 @@
 //! Logs whose bytes are not those that were written.
 
-use redb::StorageBackend as _;
 use replica::storage::{Table, WriteBatch};
-use replica_runtime::disk::{HeadStart, Standing, Store, StoreError, StoreFile, SyncPolicy};
+use replica_runtime::disk::{
+    Backend as _, HeadStart, Standing, Store, StoreError, StoreFile, SyncPolicy,
+};
 use std::fs;
 
 use super::{Contents, PLACES, commit, contents, medium::Media, options};

@@ -1,7 +1,7 @@
 //! A medium that keeps only what was synced, and that can be full, refuse, and be altered.
 
-use redb::{Database, Error, StorageBackend, WriteTransaction};
-use replica_runtime::disk::{Store, StoreError, StoreOptions};
+use redb::{Database, Error, WriteTransaction};
+use replica_runtime::disk::{Backend, Store, StoreError, StoreOptions};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -202,7 +202,7 @@ impl Medium {
     }
 }
 
-impl StorageBackend for Medium {
+impl Backend for Medium {
     fn len(&self) -> io::Result<u64> {
         Ok(self.state.lock().expect("not poisoned").volatile.len() as u64)
     }

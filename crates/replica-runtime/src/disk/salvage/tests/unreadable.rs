@@ -53,12 +53,12 @@ impl Disk {
     }
 
     fn salvage(&self) -> Result<Option<Salvage<'static>>, StoreError> {
-        let medium = Arc::new(self.clone());
+        let medium = Arc::new(Custom(self.clone()));
         Salvage::of(medium, &log_holding(&[]), Path::new("store"), OWNER)
     }
 }
 
-impl StorageBackend for Disk {
+impl Backend for Disk {
     fn len(&self) -> io::Result<u64> {
         self.medium.len()
     }
@@ -92,7 +92,7 @@ fn unreadable_page_is_corruption_and_costs_only_its_partition() {
     assert!(matches!(refused, StoreError::Damaged { .. }), "{refused}");
     let salvage = disk.salvage().expect("no error").expect("most is intact");
     let medium = Medium::default();
-    let saved = salvage.save(medium.clone(), Path::new("saved"));
+    let saved = salvage.save(Custom(medium.clone()), Path::new("saved"));
     expected.remove(&LOST);
     assert!(saved.expect("it is written").iter().eq(expected.keys()));
     let store = open(medium).expect("the new store is intact");

@@ -1,0 +1,49 @@
+//! Custom backends of a store, such as the tests' simulated disk.
+
+use redb::StorageBackend;
+use std::fmt::Debug;
+use std::io;
+
+/// The bytes of one file of a store. Each method fails like the corresponding operation on a file.
+pub trait Backend: Debug + Send + Sync + 'static {
+    /// Returns the length in bytes.
+    fn len(&self) -> io::Result<u64>;
+
+    /// Fills `out` with the bytes at `offset`.
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
+
+    /// Truncates the bytes, or extends them with zeros.
+    fn set_len(&self, len: u64) -> io::Result<()>;
+
+    /// Makes all earlier changes durable.
+    fn sync_data(&self) -> io::Result<()>;
+
+    /// Overwrites the bytes at `offset`.
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()>;
+}
+
+/// Gives a [`Backend`] the interface of redb, whose types are private to this crate.
+#[derive(Debug)]
+pub(super) struct Custom<B>(pub(super) B);
+
+impl<B: Backend> StorageBackend for Custom<B> {
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read(offset, out)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.write(offset, data)
+    }
+}
