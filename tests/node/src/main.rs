@@ -2,9 +2,6 @@
 //!
 //! The program executes the numbered commands on its standard input concurrently, and writes each
 //! reply with the command's number to its standard output. It shuts down when the input ends.
-//!
-//! The upgrade tests build this program against every release that has the stores, so it may use
-//! only the public API of version 0.1.2.
 
 mod disk;
 mod messages;

@@ -1,4 +1,6 @@
 //! The messages between a test and a node process. Each is one line of JSON.
+//!
+//! The upgrade test also exchanges them with the node program of the latest release.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

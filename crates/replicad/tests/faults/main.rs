@@ -63,7 +63,7 @@ use scenarios::{play_on_processes, play_with};
 use stores::{
     empty_node_catches_up_under_writes, gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
     overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
-    rolling_upgrade_of_stores_loses_nothing, slow_node_fails_no_request_through_the_others, stores,
+    slow_node_fails_no_request_through_the_others, stores, upgrade_of_stores_loses_nothing,
 };
 use system_tests::scenario::config;
 use system_tests::scenarios as data;
@@ -115,7 +115,7 @@ const LONG: &[(&str, fn())] = tests![
     slow_node_fails_no_request_through_the_others,
     empty_node_catches_up_under_writes,
     pipelining_client_outlasts_a_stall,
-    rolling_upgrade_of_stores_loses_nothing,
+    upgrade_of_stores_loses_nothing,
     gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
 ];
 

@@ -34,7 +34,7 @@ pub(crate) use progress::{
     slow_node_fails_no_request_through_the_others,
 };
 pub(crate) use random::stores;
-pub(crate) use upgrade::rolling_upgrade_of_stores_loses_nothing;
+pub(crate) use upgrade::upgrade_of_stores_loses_nothing;
 
 /// How many clusters run at once.
 const JOBS: &str = "REPLICAD_FAULTS_JOBS";

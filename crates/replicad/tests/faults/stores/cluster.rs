@@ -206,6 +206,11 @@ impl Cluster {
         }
     }
 
+    pub(super) fn has_logged(&self, node: u32, text: &str) -> bool {
+        let log = fs::read_to_string(self.log(node)).expect("a log file");
+        log.contains(text)
+    }
+
     fn take(&self, node: u32) -> Process {
         lock(&self.processes).remove(&node).expect("the node runs")
     }
