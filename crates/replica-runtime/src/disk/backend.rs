@@ -29,7 +29,7 @@ impl SwitchedBackend {
 }
 
 impl StorageBackend for SwitchedBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         if self.hold.is_holding() {
             Ok(self.hold.length())
         } else {
@@ -37,27 +37,24 @@ impl StorageBackend for SwitchedBackend {
         }
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.count_operation();
         let read = if self.hold.is_holding() {
             self.hold.read(&*self.medium, offset, out)
         } else {
-            self.medium.read(offset, out)
+            self.medium.read(offset, out).map_err(io::Error::from)
         };
         // redb reports failed reads and failed writes alike, so the error's kind must differ.
-        read.map_err(|error| {
-            if is_unreadable(&error) {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("cannot read the page at byte {offset}: {error}"),
-                )
-            } else {
-                error
+        match read {
+            Err(error) if is_unreadable(&error) => {
+                let cause = format!("cannot read the page at byte {offset}: {error}");
+                Err(io::Error::new(io::ErrorKind::InvalidData, cause).into())
             }
-        })
+            read => Ok(read?),
+        }
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         if self.hold.is_holding() {
             self.hold.set_length(len);
         } else {
@@ -66,7 +63,7 @@ impl StorageBackend for SwitchedBackend {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.count_operation();
         if self.hold.is_holding() {
             self.hold.sync();
@@ -76,17 +73,18 @@ impl StorageBackend for SwitchedBackend {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.count_operation();
         if self.hold.is_holding() {
-            self.hold.write(offset, data)
+            self.hold.write(offset, data)?;
         } else {
-            self.reserve
-                .make_room(data.len(), || self.medium.write(offset, data))
+            let write = || self.medium.write(offset, data);
+            self.reserve.make_room(data.len(), write)?;
         }
+        Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.medium.close()
     }
 

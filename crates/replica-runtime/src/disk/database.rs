@@ -3,9 +3,12 @@
 //! Review three modules when you update redb. `pages` depends on its file format, `hold`
 //! on the writes that it makes while opening a file, and `long_values` on its page sizes.
 
-use redb::{ReadTransaction, ReadableDatabase as _, StorageBackend, WriteTransaction};
+use redb::{
+    CompactionMode, ReadTransaction, ReadableDatabase as _, StorageBackend, WriteTransaction,
+};
 use replica::storage::StorageError;
 use std::fmt::Display;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -68,7 +71,7 @@ impl Database {
         options: &StoreOptions,
         accept: impl FnOnce(&ReadTransaction, Life) -> Result<T, ReadError>,
     ) -> Result<(Self, Life, T), StoreError> {
-        let length = medium.len().at(path)?;
+        let length = medium.len().map_err(io::Error::from).at(path)?;
         // redb closes the medium when it refuses the file.
         let version = other_version(&*medium);
         let syncs = Arc::new(AtomicBool::new(true));
@@ -161,7 +164,7 @@ impl Database {
 
     pub(super) fn compact(&mut self) -> Result<(), StoreError> {
         guarded_open(&self.path, || {
-            let compacted = self.redb.compact().map(drop);
+            let compacted = self.redb.compact(CompactionMode::Balanced).map(drop);
             compacted.map_err(|e| StoreError::engine(&self.path, e))
         })
     }

@@ -103,7 +103,7 @@ pub(super) fn with_rest(
     };
     let stored = match transaction.open_table(name.definition()) {
         Err(TableError::TableDoesNotExist(_)) => None,
-        rests => rests?.get(key)?,
+        rests => rests?.get_owned(key)?,
     };
     let stored = stored.ok_or_else(damaged)?;
     let rest = name.open(key, stored.value()).ok_or_else(damaged)?;

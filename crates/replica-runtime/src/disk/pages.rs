@@ -217,7 +217,7 @@ fn has_checksum(slot: &[u8]) -> bool {
 
 /// Fills `out` from `offset`. Returns false if the disk has lost some of these bytes.
 fn read_at(medium: &dyn StorageBackend, offset: u64, out: &mut [u8]) -> io::Result<bool> {
-    match medium.read(offset, out) {
+    match medium.read(offset, out).map_err(io::Error::from) {
         Err(error) if is_unreadable(&error) => Ok(false),
         read => read.map(|()| true),
     }

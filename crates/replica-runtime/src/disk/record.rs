@@ -1,7 +1,8 @@
 //! The store's state record, which has a table of its own.
 
 use redb::{
-    Database, ReadTransaction, ReadableDatabase as _, TableDefinition, TableError, WriteTransaction,
+    Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition,
+    TableError, WriteTransaction,
 };
 use replica::api::PartitionId;
 use serde::Serialize;
@@ -88,7 +89,8 @@ fn put(
 
 /// Reads the state of the log, if the store has one.
 pub(super) fn find_log(transaction: &ReadTransaction) -> Result<Option<LogState>, ReadError> {
-    let stored = transaction.open_table(RECORD)?.get(LOG_KEY)?;
+    let record = transaction.open_table(RECORD)?;
+    let stored = record.get(LOG_KEY)?;
     stored.map(|stored| read_log(stored.value())).transpose()
 }
 

@@ -100,13 +100,13 @@ impl Reserve {
 
     /// Runs a write. While the disk is full and the reserve is not empty, releases space and
     /// retries.
-    pub(super) fn make_room(
+    pub(super) fn make_room<E: Into<io::Error>>(
         &self,
         bytes: usize,
-        write: impl Fn() -> io::Result<()>,
+        write: impl Fn() -> Result<(), E>,
     ) -> io::Result<()> {
         loop {
-            match write() {
+            match write().map_err(E::into) {
                 Err(error) if is_full(&error) && self.give_up(bytes as u64) => {}
                 written => return written,
             }
@@ -152,7 +152,7 @@ mod tests {
             reserve.make_room(bytes, || {
                 tries.set(tries.get() + 1);
                 if tries.get() > times {
-                    Ok(())
+                    io::Result::Ok(())
                 } else {
                     Err(ErrorKind::StorageFull.into())
                 }
@@ -169,7 +169,7 @@ mod tests {
         assert!(fails(2, 1 << 20).is_err(), "there is not so much");
         assert_eq!((tries.get(), length()), (2, 0));
         reserve.fill();
-        let broken = reserve.make_room(1, || Err(ErrorKind::Other.into()));
+        let broken = reserve.make_room(1, || Err(ErrorKind::Other));
         assert!(broken.is_err());
         assert_eq!(length(), 9, "room is not what was missing");
     }

@@ -204,7 +204,7 @@ fn copy(
         let file = private_file().create_new(true).open(to)?;
         let database = Database::builder()
             .set_cache_size(COPY_CACHE_BYTES)
-            .create_with_backend(FileBackend::new(file.try_clone()?)?)?;
+            .create_with_backend(FileBackend::new(file.try_clone()?))?;
         Ok((file, database))
     };
     let (file, database) = create().map_err(target)?;

@@ -91,7 +91,7 @@ impl Store {
             // redb would silently turn an empty file into a new store.
             return Err(StoreError::damaged(path, "the file is empty"));
         }
-        let medium = FileBackend::new(file).at(path)?;
+        let medium = FileBackend::new(file);
         let reserve = Reserve::open(with_suffix(path, "reserve"), options.reserve_bytes);
         let cache = PageCache::of(path).at(path)?;
         let log = Location::File(log_path(path));
@@ -359,7 +359,7 @@ fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
     let partial = with_suffix(path, "new");
     let file = create_file(&partial).at(&partial)?;
     guarded_open(&partial, || {
-        let backend = FileBackend::new(file).at(&partial)?;
+        let backend = FileBackend::new(file);
         let database = Database::builder()
             .create_with_backend(backend)
             .at(&partial)?;

@@ -142,14 +142,14 @@ impl StoreFile {
     /// Builds a store from the intact partitions, if there are any.
     fn save(&self, to: &Path) -> Result<Option<BTreeSet<Place>>, StoreError> {
         let damaged = File::open(&self.path).at(&self.path)?;
-        let damaged = FileBackend::new(damaged).at(&self.path)?;
+        let damaged = FileBackend::new(damaged);
         let log = Location::File(log_path(&self.path));
         let owner = self.options.owner;
         let Some(salvage) = Salvage::of(Arc::new(damaged), &log, &self.path, owner)? else {
             return Ok(None);
         };
         let file = create_file(to).at(to)?;
-        let medium = FileBackend::new(file).at(to)?;
+        let medium = FileBackend::new(file);
         let standing = salvage.life.standing();
         let had_layout = salvage.has_layout;
         let saved = salvage.save(medium, to)?;

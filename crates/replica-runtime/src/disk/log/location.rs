@@ -2,7 +2,7 @@
 
 use redb::StorageBackend;
 use redb::backends::FileBackend;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,10 +43,10 @@ impl Location {
     }
 
     fn ring(&self, state: LogState) -> io::Result<Option<Ring>> {
-        let medium = match self {
+        let medium: Arc<dyn StorageBackend> = match self {
             Self::File(path) if path.try_exists()? => {
                 self.reload()?;
-                backend(private_file().open(path)?)?
+                Arc::new(FileBackend::new(private_file().open(path)?))
             }
             Self::Medium(medium) => Arc::clone(medium),
             Self::File(_) => return Ok(None),
@@ -64,7 +64,7 @@ impl Location {
 
     /// Makes the records that an earlier run has left durable.
     pub(in crate::disk) fn sync(&self) -> io::Result<()> {
-        self.open()?.sync_data()
+        Ok(self.open()?.sync_data()?)
     }
 
     /// Opens or creates the medium of the log.
@@ -73,7 +73,7 @@ impl Location {
             Self::File(path) => {
                 let file = private_file().create(true).truncate(false).open(path)?;
                 sync_directory(directory(path))?;
-                backend(file)
+                Ok(Arc::new(FileBackend::new(file)))
             }
             Self::Medium(medium) => Ok(Arc::clone(medium)),
         }
@@ -86,11 +86,7 @@ impl Location {
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
                 removed => removed,
             },
-            Self::Medium(medium) => medium.set_len(0),
+            Self::Medium(medium) => Ok(medium.set_len(0)?),
         }
     }
-}
-
-fn backend(file: File) -> io::Result<Arc<dyn StorageBackend>> {
-    Ok(Arc::new(FileBackend::new(file).map_err(io::Error::other)?))
 }

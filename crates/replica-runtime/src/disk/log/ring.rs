@@ -87,7 +87,7 @@ impl Ring {
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
-        self.medium.sync_data()
+        Ok(self.medium.sync_data()?)
     }
 
     /// Returns the changes of the records at `positions`, which must all be valid.
@@ -220,6 +220,7 @@ impl Ring {
 
     fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<(), ReadError> {
         self.medium.read(offset, out).map_err(|error| {
+            let error = io::Error::from(error);
             if is_unreadable(&error) || error.kind() == io::ErrorKind::UnexpectedEof {
                 ReadError::Damaged(format!("cannot read the log at byte {offset}: {error}"))
             } else {

@@ -154,15 +154,15 @@ impl Medium {
 
 impl Backend for Medium {
     fn len(&self) -> io::Result<u64> {
-        self.0.len()
+        Ok(self.0.len()?)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, out)
+        Ok(self.0.read(offset, out)?)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        Ok(self.0.set_len(len)?)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -170,7 +170,7 @@ impl Backend for Medium {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write(offset, data)
+        Ok(self.0.write(offset, data)?)
     }
 }
 
