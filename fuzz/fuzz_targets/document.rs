@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use crdt::document::{Format, SavePoint};
+use crdt::document::SavePoint;
 use crdt::laws::{Choices, Generate as _, Script, check_document_script};
 use crdt::sequence::Unit;
 use crdt::undo::History;
@@ -53,7 +53,7 @@ fn merge_damaged(choices: &mut Choices, damage: &[(u16, u8)]) {
     // A text of many runs has its own form in memory and in files.
     let is_long_text = choices.pick(3) == 0;
     let mut edit = |document: &mut Document<Book>| {
-        let mut history = History::new(document).expect("it is compact");
+        let mut history = History::new(document).expect("every document has undo");
         for _ in 0..3 {
             history.change(document, |book| {
                 if is_long_text {
@@ -66,7 +66,7 @@ fn merge_damaged(choices: &mut Choices, damage: &[(u16, u8)]) {
         history.undo(document);
         history
     };
-    let mut local = Document::<Book>::new_with_random(ObjectId(1), 1).with_format(Format::Compact);
+    let mut local = Document::<Book>::new_with_random(ObjectId(1), 1);
     let mut history = edit(&mut local);
     let before = local.save().expect("it saves");
     let mut remote = Document::<Book>::open_with_random(&before, u64::MAX).expect("it opens");

@@ -9,7 +9,7 @@
 //! `#[serde(flatten)]`.
 //!
 //! Two kinds of state fail to serialise in all five formats, and in `encode`. Only a `Doc` or a
-//! `Document` in the compact format creates them, so store them with its `save`:
+//! `Document` creates them, so store them with its `save`:
 //!
 //! - text, lists and trees in which an undo or `restore_version` has restored deleted characters
 //!   or earlier positions;

@@ -1,7 +1,7 @@
 //! What one keystroke costs an editor: bytes to send and to save, and time to receive.
 
 use cpu_time::ThreadTime;
-use crdt::document::{Format, SavePoint};
+use crdt::document::SavePoint;
 use crdt::encoding::Shape;
 use crdt::view::Observer;
 use crdt::{Crdt, Document, ObjectId, RecordList, Text, sequence};
@@ -52,7 +52,7 @@ pub fn random() -> u64 {
 }
 
 pub fn empty<T: Contents>() -> Document<T> {
-    Document::<T>::new_with_random(ObjectId(random()), random()).with_format(Format::Compact)
+    Document::<T>::new_with_random(ObjectId(random()), random())
 }
 
 pub fn open<T: Contents>(file: &[u8]) -> Document<T> {

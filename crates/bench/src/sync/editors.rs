@@ -4,7 +4,6 @@
 //! the text, which it never reads.
 
 use crdt::causal::{Dot, DotStore as _};
-use crdt::document::Format;
 use crdt::document::cluster::internal::{
     CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL_2, Summary, Syncable as _, ToDevice,
     ToNode, encode, object_id,
@@ -105,8 +104,8 @@ impl Editor for Ours {
         let mut editor = Self {
             socket: connect(request).await?,
             decoder: Decoder::default(),
-            typed: empty()?.with_format(Format::Compact),
-            received: empty()?.with_format(Format::Compact),
+            typed: empty()?,
+            received: empty()?,
             is_open: false,
             sent: 0,
             stored: 0,

@@ -10,7 +10,6 @@
 
 use automerge::transaction::Transactable;
 use automerge::{ActorId, AutoCommit, Change, ObjId, ObjType, ReadDoc, TextEncoding};
-use crdt::document::Format;
 use crdt::{Document, ObjectId};
 use diamond_types::list::ListCRDT;
 use diamond_types::list::encoding::{ENCODE_FULL, ENCODE_PATCH, EncodeOptions};
@@ -135,16 +134,13 @@ const RANDOM: [u64; 3] = [
 
 const PEER: &str = "peer";
 
-/// The start of an envelope of version 3.
-const COMPATIBLE: &[u8] = b"CRDT\x03";
-
 /// The name of the text within a peer's document.
 const NAME: &str = "text";
 
 type Ours = Document<crdt::Text>;
 
 fn document(agent: usize) -> Ours {
-    Ours::new_with_random(OBJECT, RANDOM[agent]).with_format(Format::Compact)
+    Ours::new_with_random(OBJECT, RANDOM[agent])
 }
 
 impl Editor for Ours {
@@ -166,13 +162,7 @@ impl Editor for Ours {
 
     fn edit_and_encode(&mut self, patch: &Patch) -> Fallible<Vec<u8>> {
         self.edit(patch)?;
-        loop {
-            let message = self.sync_message(PEER)?.ok_or("an edit gave no message")?;
-            // A handle that gets no replies also greets its peer in the compatible format.
-            if !message.starts_with(COMPATIBLE) {
-                return Ok(message);
-            }
-        }
+        Ok(self.sync_message(PEER)?.ok_or("an edit gave no message")?)
     }
 
     fn receive(&mut self, deltas: &[Vec<u8>]) -> Fallible<()> {

@@ -1,7 +1,6 @@
 //! The costliest input that devices can send.
 
 use crdt::causal::Digest;
-use crdt::document::Format;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Entry, Syncable as _, ToDevice, ToNode, object_id};
 use crdt::{Document, Edit, Json, RichText, Text};
@@ -183,8 +182,7 @@ impl Inputs {
 
 /// Returns the encoded message with which a new handle makes an edit.
 fn change<T: DocumentType>(edit: impl FnOnce(&mut Edit<'_, T>)) -> Vec<u8> {
-    let mut document =
-        Document::<T>::new_with_random(object_id(""), 1).with_format(Format::Compact);
+    let mut document = Document::<T>::new_with_random(object_id(""), 1);
     document.change(edit);
     let (delta, _) = document.missing_from(&Digest::default()).unwrap();
     encoded(&ToNode::Change(1, delta))

@@ -51,9 +51,6 @@ pub struct Events {
     seen: Option<CausalContext>,
     touched: SmallVec<[Touched; 4]>,
     pub(super) needs_delta: bool,
-    /// The format of the document that is changed, which limits what the change may write.
-    #[cfg(feature = "postcard")]
-    pub(crate) format: crate::codec::Format,
     /// The replica's context with the claimed dots, in an undo or a restore.
     #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "for undo"))]
     pub(crate) known: Option<Box<CausalContext>>,
@@ -121,8 +118,6 @@ impl Events {
             undo: UndoState::default(),
             #[cfg(feature = "json")]
             plain_enums: Vec::new(),
-            #[cfg(feature = "postcard")]
-            format: crate::codec::Format::default(),
         }
     }
 
@@ -203,9 +198,9 @@ impl Events {
     /// Returns `false` if a mutator may leave its events out of the delta.
     ///
     /// Invariant: a delta that is sent, saved or observed has every event of its change, and the
-    /// store never depends on this answer. Only a `Document` in the compact format that has no
-    /// peer, observer or incremental save discards its deltas. A reader that comes later starts
-    /// from the state. The answer can turn to `true` during a change; see [`Edit::new`].
+    /// store never depends on this answer. Only a `Document` that has no peer, observer or
+    /// incremental save discards its deltas. A reader that comes later starts from the state. The
+    /// answer can turn to `true` during a change; see [`Edit::new`].
     pub(crate) const fn needs_delta(&self) -> bool {
         self.needs_delta
     }
@@ -402,9 +397,9 @@ impl<'a, S: DotStore> Edit<'a, S> {
     /// this change generated.
     ///
     /// The returned delta can lack events that this crate's built-in mutators added, because a
-    /// `Document` with `Format::Compact` skips building deltas that nothing will use. If your
-    /// mutator calls a built-in mutator and then reads the delta, make that call on an `Edit`
-    /// created with [`Edit::new`], which always records the events.
+    /// `Document` skips building deltas that nothing will use. If your mutator calls a built-in
+    /// mutator and then reads the delta, make that call on an `Edit` created with [`Edit::new`],
+    /// which always records the events.
     pub const fn parts(&mut self) -> (&mut S, &mut S, &mut Events) {
         (self.store, self.delta, self.events)
     }
@@ -430,10 +425,11 @@ impl<'a, S: DotStore> Edit<'a, S> {
         )
     }
 
-    /// Returns `true` if the change is made to a document in the compact format.
+    /// Returns `true` if the change is made to a document, whose compact format holds more than
+    /// the serde formats do.
     #[cfg(feature = "json")]
-    pub(crate) fn is_compact(&self) -> bool {
-        self.events.format == crate::codec::Format::Compact
+    pub(crate) fn is_in_document(&self) -> bool {
+        self.events.author != Author::Replica
     }
 }
 

@@ -224,15 +224,12 @@ impl<S: DotStore> CausalReplica<S> {
         &mut self,
         delta: &mut Causal<S>,
         is_needed: bool,
-        format: crate::codec::Format,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> (R, bool) {
         self.apply(None, delta, |edit| {
             let events = edit.parts().2;
-            events.format = format;
             events.author = super::edit::Author::User;
-            // In the compatible format, `Edit::parts` promises the whole delta.
-            events.needs_delta = is_needed || format == crate::codec::Format::Compatible;
+            events.needs_delta = is_needed;
             (change(edit), Edit::modification_count(edit) > 0)
         })
     }

@@ -30,10 +30,7 @@ const WITHOUT_CHECKSUM: u8 = 2;
 const HEADER: usize = MAGIC.len() + 1 + 2;
 
 /// The size of the checksum in bytes.
-pub(crate) const CHECKSUM: usize = 4;
-
-/// The offset of the payload, which follows the header and the shape.
-pub(crate) const PAYLOAD: usize = HEADER + size_of::<u32>();
+const CHECKSUM: usize = 4;
 
 /// A type that can be stored in an *envelope*, the versioned binary format of [`encode`] and
 /// [`decode`].
@@ -187,14 +184,7 @@ const fn advice(cause: &postcard::Error) -> &'static str {
 /// ```
 #[doc(alias = "serialize")]
 pub fn encode<T: Enveloped + Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeError> {
-    encode_with(value, &depth::Limit::default())
-}
-
-/// Encodes as [`encode`] does, under a new `limit` that the caller can inspect afterwards.
-pub(crate) fn encode_with<T: Enveloped + Serialize>(
-    value: &T,
-    limit: &depth::Limit,
-) -> Result<Vec<u8>, EnvelopeError> {
+    let limit = depth::Limit::default();
     let mut bytes = Vec::from(MAGIC);
     bytes.push(VERSION);
     bytes.extend(T::KIND.to_le_bytes());
@@ -300,7 +290,7 @@ fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<(T, usize), Envel
         .map_err(|fault| fault.to_envelope_error())
 }
 
-pub(crate) fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {
+fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {
     let after_version = envelope.get(MAGIC.len() + 1..).unwrap_or_default();
     super::checksum::checksum(after_version)
 }

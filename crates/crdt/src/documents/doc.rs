@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::causal::{Crdt, Edit, ObjectId};
 use crate::codec::Shape;
-use crate::document::{Chunk, Document, DocumentError, Format, Path, SavePoint, Sizes};
+use crate::document::{Chunk, Document, DocumentError, Path, SavePoint, Sizes};
 use crate::sequence::Unit;
 use crate::traits::undo::Undo;
 use crate::traits::view::{Patch, View, ViewError};
@@ -52,7 +52,7 @@ use crate::view::plain_change::PlainChange;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// A `Doc` wraps a [`Document`] in [`Format::Compact`], whose rules on restarts and trust apply.
+/// A `Doc` wraps a [`Document`], whose rules on restarts and trust apply.
 /// `new`, `with_id` and `open` need the `getrandom` feature. Without it, or to set a memory limit,
 /// convert a `Document` with `Doc::from`.
 ///
@@ -170,7 +170,6 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Doc<T> {
         read: impl FnOnce() -> Result<Vec<u8>, E>,
         write: impl FnOnce(&Chunk) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.document.make_compact();
         let mut saved = core::mem::take(&mut self.saved);
         if file_len > 0 && self.document.needs_whole_chunk(saved, file_len) {
             saved = self.document.resume_saving(&read()?)?;
@@ -480,7 +479,6 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// # Errors
     /// The errors of `patches`.
     pub fn patches_in(&mut self, unit: Unit) -> Result<Vec<Patch>, ViewError> {
-        self.document.make_compact();
         if let Some(history) = &mut self.history {
             return history.take_patches(&self.document, unit);
         }
@@ -492,7 +490,6 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
 
     fn parts(&mut self) -> (&mut History<T>, &mut Document<T>) {
         let document = &mut self.document;
-        document.make_compact();
         let history = self.history.get_or_insert_with(|| History::of(document));
         history.watch();
         (history, document)
@@ -502,7 +499,7 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
 impl<T: Crdt + Shape + Serialize + DeserializeOwned> From<Document<T>> for Doc<T> {
     fn from(document: Document<T>) -> Self {
         Self {
-            document: document.with_format(Format::Compact),
+            document,
             history: None,
             saved: SavePoint::default(),
         }

@@ -46,8 +46,8 @@
 //! ```
 //!
 //! The `kanban` example adds a reorderable list, text and a lossy channel. The `notebook` example
-//! has folders, rich text, autosave and undo. A `Document` is the level below a `Doc`: it has no
-//! undo and no patches, and does not need the feature `json`.
+//! has folders, rich text, autosave and undo. A `Document` is the level below a `Doc`: it keeps no
+//! undo history and no patches itself, and does not need the feature `json`.
 //!
 //! # Field types
 //!
@@ -88,8 +88,7 @@
 //! | To sync | Use | The channel |
 //! |---|---|---|
 //! | devices with a server | the crates `crdt-client` and `replica-runtime`, which speak the device protocol of `cluster` | is a WebSocket that they manage |
-//! | peers with each other | `sync_message` and `receive`, which speak the compact protocol | is yours, and may lose and reorder messages |
-//! | with a `Document` in `Format::Compatible`, the default of that type | the same calls, which fall back to the compatible protocol | is yours, and carries more bytes |
+//! | peers with each other | `sync_message` and `receive`, which speak the peer protocol | is yours, and may lose and reorder messages |
 //! | through files | `save` and `merge` | is any storage |
 //! | a bare lattice, without a document | the buffers of [`delta`](crate::delta) | is yours, and may lose and reorder messages |
 //!

@@ -36,9 +36,8 @@ use node::{Head, Node};
 /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) and within the recursion limit of
 /// `serde_json`, with room for enclosing types.
 ///
-/// In a document with [`Format::Compact`](crate::document::Format::Compact) the limit is 128
-/// instead, which covers all that `serde_json` parses. Other formats refuse to serialise a state
-/// that is deeper than this constant.
+/// In a [`Document`](crate::Document) the limit is 128 instead, which covers all that `serde_json`
+/// parses. Serde formats refuse to serialise a state that is deeper than this constant.
 pub const MAX_JSON_DEPTH: usize = 20;
 
 /// Returns the maximum number of steps from the root to a value.
@@ -70,7 +69,7 @@ const fn max_depth(is_compact: bool) -> usize {
 /// scalar value or tells which of the other three parts readers see.
 ///
 /// **Invariants.** No value is more than [`MAX_JSON_DEPTH`] steps from the root, or 128 in a
-/// compact document. Numbers are finite. Decoding checks both in every format.
+/// `Document`. Numbers are finite. Decoding checks both in every format.
 ///
 /// **Cost.** One event for each value, including each object and array. An edit costs one map or
 /// list update per step of its pointer, plus a comparison of the new value with the old one.

@@ -4,11 +4,10 @@
 //! saved, synced and reported in patches like any other.
 //!
 //! ```
-//! use crdt::document::Format;
 //! use crdt::undo::History;
 //! use crdt::{Document, Text};
 //!
-//! let mut note = Document::<Text>::new()?.with_format(Format::Compact);
+//! let mut note = Document::<Text>::new()?;
 //! let mut history = History::new(&note)?;
 //! note.change(|text| text.push_str("buy ")); // not recorded
 //! history.change(&mut note, |text| text.push_str("t"));

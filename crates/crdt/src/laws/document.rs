@@ -16,8 +16,9 @@ use super::{Choice, Choices, Event, Generate, Generated};
 use super::{History, LawViolation, Script, check_equal, check_script};
 use crate::causal::inspect::{Inspection, found_dots};
 use crate::causal::{Causal, ObjectId, ReplicaId};
-use crate::codec::Shape;
-use crate::document::{Document, Format, SavePoint};
+use crate::codec::{Shape, encode};
+use crate::document::format::File;
+use crate::document::{Document, SavePoint};
 use crate::lattice::Lattice as _;
 use crate::sequence::Unit;
 use crate::undo::{self, Undo};
@@ -42,7 +43,8 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Stored for T {}
 /// The function runs 32 fixed [`Script`]s (sequences of changes and message deliveries). After each
 /// step, it checks that:
 ///
-/// - Saved bytes reopen as the same state, in each [`Format`].
+/// - Saved bytes reopen as the same state. So does a file in the
+///   [compatible format](crate::document::Format), if that format can hold the state.
 /// - The concatenated incremental saves from [`Document::changes_since`] reopen as that state too.
 /// - Sync messages deliver the sender's state.
 /// - An [`Observer`]'s patches turn the old view into the new view.
@@ -93,7 +95,8 @@ struct Device<T> {
     view: Option<Value>,
     /// The latest of the replica IDs that this device has used. No other device uses them.
     last_id: u64,
-    /// `None` in the format that has no undo.
+    /// `None` on every second device, until it reopens its file. Such a device stands for a stored
+    /// document of version 0.1: it records no steps, and its file has the compatible format.
     history: Option<undo::History<T>>,
     /// The view at each number of undoable steps, since the last remote change.
     views: BTreeMap<usize, Value>,
@@ -113,12 +116,11 @@ impl<T: Generate + Undo + Stored> Driver for Devices<T> {
     }
 
     fn replica(&self, ReplicaId(id): ReplicaId) -> Device<T> {
-        let format = [Format::Compatible, Format::Compact][id as usize % 2];
         let unit = [Unit::Char, Unit::Utf8, Unit::Utf16][id as usize % 3];
-        let document = Document::<T>::new_with_random(ObjectId(1), id).with_format(format);
+        let document = Document::<T>::new_with_random(ObjectId(1), id);
         Device {
             observer: Observer::new(&document, unit),
-            history: undo::History::new(&document).ok(),
+            history: (id % 2 == 1).then(|| undo::History::of(&document)),
             views: BTreeMap::new(),
             document,
             file: Vec::new(),
@@ -149,13 +151,9 @@ impl<T: Generate + Undo + Stored> Driver for Devices<T> {
     }
 
     fn receive(&self, device: &mut Device<T>, sent: &Causal<T>) -> Checked {
-        if device.document.format().check_holds(sent).is_err() {
-            self.reopen(device)?;
-        }
         device.views.clear();
         let expected = Self::state(device).clone().joined(sent);
-        let sender = Document::<T>::new_with_random(ObjectId(1), device.next_id());
-        let mut sender = sender.with_format(device.document.format());
+        let mut sender = Document::<T>::new_with_random(ObjectId(1), device.next_id());
         required(SYNC, sender.join(None, sent, None))?;
         let mut ends = [&mut sender, &mut device.document];
         for _ in 0..2 * ROUND_TRIPS {
@@ -178,10 +176,9 @@ impl<T: Generate + Undo + Stored> Driver for Devices<T> {
         if device.file.is_empty() {
             device.file = required(SAVING, device.document.save())?;
         }
-        let opened = required(CHUNKS, Document::<T>::open_with_random(&device.file, id))?;
-        device.document = opened.with_format(Format::Compact);
+        device.document = required(CHUNKS, Document::<T>::open_with_random(&device.file, id))?;
         device.saved = required(CHUNKS, device.document.resume_saving(&device.file))?;
-        device.history = Some(required(UNDO, undo::History::new(&device.document))?);
+        device.history = Some(undo::History::of(&device.document));
         device.views.clear();
         device.check()
     }
@@ -250,7 +247,17 @@ impl<T: Generate + Undo + Stored> Device<T> {
     /// Brings the file and the view up to date, and compares them with the document.
     fn check(&mut self) -> Checked {
         self.check_bytes(SAVING, &required(SAVING, self.document.save())?)?;
-        if self.document.format() == Format::Compact {
+        let file = File {
+            document: self.document.id(),
+            state: self.document.replica.state(),
+        };
+        if self.history.is_none()
+            && let Ok(compatible) = encode(&file)
+        {
+            self.check_bytes(SAVING, &compatible)?;
+            self.file = compatible;
+            self.saved = SavePoint::default();
+        } else {
             self.check_chunks()?;
         }
         self.check_patches()

@@ -8,7 +8,7 @@ use super::document::required;
 use super::{LawViolation, check_equal};
 use crate::causal::{Edit, ObjectId};
 use crate::codec::Shape;
-use crate::document::{Document, Format};
+use crate::document::Document;
 use crate::view::View;
 
 const RETURNS: &str = "the edits return to the same view";
@@ -44,8 +44,7 @@ where
     T: View + Shape + Serialize + DeserializeOwned,
 {
     // Random replica IDs are this large, and the format writes them differently from small ones.
-    let document = Document::<T>::new_with_random(ObjectId(1), u64::MAX);
-    let mut document = document.with_format(Format::Compact);
+    let mut document = Document::<T>::new_with_random(ObjectId(1), u64::MAX);
     let mut first_view = None;
     let mut sizes = [0; 2];
     for size in &mut sizes {

@@ -14,8 +14,8 @@ use crate::causal::ObjectId;
 use crate::causal::inspect::{Inspection, inspect};
 use crate::clock::Timestamp;
 use crate::codec::Shape;
+use crate::document::Document;
 use crate::document::versions::with_merged_fields;
-use crate::document::{Document, Format};
 use crate::sequence::Unit;
 use crate::traits::undo::live;
 use crate::undo::{History, Undo};
@@ -86,8 +86,7 @@ where
 
 /// Creates a document whose writer is as far from the others as random IDs are.
 pub(super) fn device<T: Stored>(index: u8) -> Document<T> {
-    let document = Document::<T>::new_with_random(ObjectId(1), (u64::from(index) + 1) << 56);
-    document.with_format(Format::Compact)
+    Document::<T>::new_with_random(ObjectId(1), (u64::from(index) + 1) << 56)
 }
 
 /// Compares two views, except for their `Merged` fields.

@@ -3,6 +3,7 @@
 mod application;
 mod auto_traits;
 mod collections;
+mod compatible;
 mod delta_buffer;
 mod depth;
 mod formats;

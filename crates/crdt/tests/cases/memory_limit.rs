@@ -7,7 +7,6 @@ mod sizes;
 
 use crdt::causal::Digest;
 use crdt::counter::GCounter;
-use crdt::document::Format;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{Bytes, Cache, Output, Reply, Syncable as _};
 use crdt::document::cluster::internal::{ToDevice, object_id};
@@ -48,7 +47,7 @@ struct Book {
 
 fn empty(writer: u64) -> Document<Book> {
     let random = u64::MAX - writer;
-    Document::<Book>::new_with_random(object_id(NAME), random).with_format(Format::Compact)
+    Document::<Book>::new_with_random(object_id(NAME), random)
 }
 
 fn book(change: impl FnOnce(&mut Edit<'_, Book>)) -> Document<Book> {

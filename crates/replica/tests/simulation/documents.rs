@@ -2,7 +2,6 @@
 
 mod server;
 
-use crdt::document::Format;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{Operation, Request, ToDevice, object_id};
 use crdt::{Document, Text};
@@ -37,8 +36,7 @@ fn noise(cluster: &mut Cluster, bytes: usize) -> String {
 
 /// Returns the copy of a device that has typed `text`. All such copies use the same dots.
 fn typed(text: &str) -> Document<Text> {
-    let copy = Document::<Text>::new_with_random(object_id(NAME), 7);
-    let mut copy = copy.with_format(Format::Compact);
+    let mut copy = Document::<Text>::new_with_random(object_id(NAME), 7);
     copy.change(|edit| edit.push_str(text));
     copy
 }

@@ -1,7 +1,6 @@
 //! Drivers of the two state machines, without I/O and in virtual time.
 
 use crdt::causal::{Digest, Dot};
-use crdt::document::Format;
 use crdt::document::cluster::internal::{
     Action, Announcement, Bytes, CONNECTION, Cache, Decoder, Device, Handle, Member, Output, Reply,
     Syncable, Synced, ToDevice, ToNode, encode, object_id,
@@ -214,7 +213,7 @@ impl Handle for Shared {
 
 /// Returns an empty copy of the document [`NAME`].
 pub(crate) fn blank<T: DocumentType>(random: u64) -> Document<T> {
-    Document::<T>::new_with_random(object_id(NAME), random).with_format(Format::Compact)
+    Document::<T>::new_with_random(object_id(NAME), random)
 }
 
 /// Returns the delta in which a new handle writes `text` into a note.

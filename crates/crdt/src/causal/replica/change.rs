@@ -17,11 +17,10 @@ impl<S: DotStore> CausalReplica<S> {
     #[cfg(feature = "postcard")]
     pub(crate) fn change_returning<R>(
         &mut self,
-        format: crate::codec::Format,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> (R, Causal<S>) {
         let mut delta = Causal::default();
-        let (result, _) = self.change_into(&mut delta, true, format, change);
+        let (result, _) = self.change_into(&mut delta, true, change);
         (result, delta)
     }
 
@@ -46,7 +45,6 @@ impl<S: DotStore> CausalReplica<S> {
     pub(crate) fn transact<R, E>(
         &mut self,
         before: &Causal<S>,
-        format: crate::codec::Format,
         change: impl FnOnce(&mut Edit<'_, S>) -> Result<R, E>,
     ) -> Result<(R, Causal<S>), E> {
         let rollback = Rollback {
@@ -54,7 +52,7 @@ impl<S: DotStore> CausalReplica<S> {
             minted: self.minted,
             replica: self,
         };
-        let (result, delta) = rollback.replica.change_returning(format, change);
+        let (result, delta) = rollback.replica.change_returning(change);
         if result.is_ok() || delta.context.is_empty() {
             core::mem::forget(rollback);
         }

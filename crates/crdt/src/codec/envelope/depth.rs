@@ -24,8 +24,6 @@ pub const MAX_ENVELOPE_DEPTH: usize = 128;
 #[derive(Default)]
 pub(crate) struct Limit {
     is_exceeded: Cell<bool>,
-    /// Whether `skip_serializing_if` has omitted a field.
-    pub(crate) has_skipped: Cell<bool>,
     /// Whether an infinite float or a NaN was encoded. `serde_json` writes those as `null`.
     pub(crate) has_non_finite: Cell<bool>,
     /// Whether a tree has a field with the name `tree::JSON_NUMBER`.

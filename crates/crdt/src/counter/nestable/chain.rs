@@ -191,7 +191,7 @@ impl Counter {
 impl Edit<'_, Counter> {
     /// Adds `amount` to a chain of this writer. Returns `false` if the change needs no chain.
     pub(super) fn add_to_chain(&mut self, amount: i64) -> bool {
-        if !self.is_compact() {
+        if !self.is_in_document() {
             return false;
         }
         let (counter, _, events) = self.parts();

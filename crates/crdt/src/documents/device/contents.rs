@@ -15,8 +15,8 @@ use super::wire::encode_delta;
 use super::{DocumentType, SyncError};
 use crate::causal::inspect::{Inspection, find_unknown, inspect};
 use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, ObjectId, ReplicaId};
+use crate::codec::Shape;
 use crate::codec::budget::Budget;
-use crate::codec::{Format, Shape};
 use crate::document::chunks::load;
 use crate::document::error::unreadable;
 use crate::document::format::decode_within;
@@ -122,7 +122,7 @@ impl<T: DocumentType + Send> Contents<T> {
             Some(draft) => draft,
             None => self.new_draft(writer)?,
         };
-        let (result, delta) = draft.change_returning(Format::Compact, change);
+        let (result, delta) = draft.change_returning(change);
         if result.is_err() {
             return Ok((result, None));
         }

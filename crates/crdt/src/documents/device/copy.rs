@@ -7,7 +7,7 @@ use super::wire::object_id;
 use crate::causal::{Causal, CausalContext, Digest};
 use crate::codec::budget::Budget;
 use crate::document::template::{Contents, Forms};
-use crate::document::{Document, DocumentError, Format};
+use crate::document::{Document, DocumentError};
 use crate::traits::view::View;
 
 /// Returns the file of a document `name` that has the content of `original`, but not its positions.
@@ -51,8 +51,7 @@ pub fn open_state<T: DocumentType>(
     name: &str,
     random: u64,
 ) -> Result<Document<T>, DocumentError> {
-    let document = Document::<T>::new_with_random(object_id(name), random);
-    let mut document = document.with_format(Format::Compact);
+    let mut document = Document::<T>::new_with_random(object_id(name), random);
     document.join(None, state, None)?;
     Ok(document)
 }

@@ -129,7 +129,7 @@ impl<T: DocumentType> Syncable for Document<T> {
             return false;
         }
         let random = XxHash3_64::oneshot(&self.replica.id().0.to_le_bytes());
-        *self = Self::new_with_random(self.id(), random).with_format(self.format());
+        *self = Self::new_with_random(self.id(), random);
         true
     }
 

@@ -14,7 +14,7 @@ use super::{Status, SyncError};
 #[derive(Debug)]
 pub struct Synced<D: ?Sized> {
     pub(super) link: NodeLink,
-    /// The document, which must have the compact format.
+    /// The local copy of the document.
     pub document: D,
 }
 

@@ -11,7 +11,7 @@ use crate::undo::History;
 
 impl<T: DocumentType> Synced<Doc<T>> {
     /// Calls `update`, which may edit the document or assign a different [`Document`] to it. An
-    /// assigned document gets the synced document's ID, the compact format and the earlier contents.
+    /// assigned document gets the synced document's ID and the earlier contents.
     pub fn update<R>(&mut self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
         let Doc {
             document, history, ..

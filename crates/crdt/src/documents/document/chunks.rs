@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Crdt, Document, DocumentError, Format};
+use super::format::encode;
+use super::{Crdt, Document, DocumentError};
 use crate::causal::{Causal, ReplicaId};
 use crate::codec::Shape;
 pub(crate) use stored::{Ancestry, load};
@@ -62,10 +63,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// - More than 1,024 changes or 1 MiB are unsaved.
     ///
     /// ```
-    /// use crdt::document::{Format, SavePoint};
+    /// use crdt::document::SavePoint;
     /// use crdt::{Document, Text};
     ///
-    /// let mut note = Document::<Text>::new()?.with_format(Format::Compact);
+    /// let mut note = Document::<Text>::new()?;
     /// let mut file = Vec::new();
     /// let mut saved = SavePoint::default();
     /// for word in ["buy", " tea"] {
@@ -98,17 +99,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// document again.
     ///
     /// # Errors
-    /// [`DocumentError::NeedsCompactFormat`] unless the handle has [`Format::Compact`], and the
-    /// errors of [`save`](Self::save).
+    /// The errors of [`save`](Self::save).
     #[doc(alias("autosave", "save_incremental", "append"))]
     pub fn changes_since(
         &self,
         saved: SavePoint,
         stored_len: u64,
     ) -> Result<Option<Chunk>, DocumentError> {
-        if self.format() != Format::Compact {
-            return Err(DocumentError::NeedsCompactFormat);
-        }
         self.log.follow();
         let handle = self.replica.id();
         let since = saved.version.unwrap_or(0);
@@ -127,7 +124,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             },
         };
         let state = delta.as_deref().unwrap_or(self.replica.state());
-        let bytes = Format::Compact.encode::<Contents<Causal<T>>>(&Contents { header, state })?;
+        let bytes = encode::<Contents<Causal<T>>>(&Contents { header, state })?;
         let len = bytes.len() as u64;
         let saved = SavePoint {
             handle: Some(handle),

@@ -60,8 +60,8 @@ pub enum DocumentError {
     /// The file or message is intact, but one of this program's types refuses its contents. For
     /// example, a field has another type, or an enum lacks a variant.
     ///
-    /// Only compact bytes give this error; compatible bytes give [`EnvelopeError::Invalid`]. A
-    /// derived `Value` or a `Cbor` gives [`EnvelopeError::InvalidValue`] in both formats.
+    /// A file in the [compatible format](super::Format) gives [`EnvelopeError::Invalid`] instead.
+    /// A derived `Value` or a `Cbor` gives [`EnvelopeError::InvalidValue`] in both formats.
     #[error("the data does not fit the types of this program: {reason}")]
     #[non_exhaustive]
     Incompatible {
@@ -82,12 +82,11 @@ pub enum DocumentError {
         /// The failure of encoding or decoding the value.
         reason: String,
     },
-    /// The called method or the document's contents need
-    /// [`Format::Compact`](super::Format::Compact), but the document or its peer uses another
-    /// format.
+    /// A peer has sent a sync message in the compatible format of version 0.1, which this version
+    /// reads only in files.
     #[error(
-        "chunks, undo and deeply nested JSON need the compact format; opt in with \
-         `with_format(Format::Compact)`, both here and on the peers of this document"
+        "the peer sent a sync message in the compatible format of crdt 0.1; upgrade the peer to \
+         crdt 0.2 or later"
     )]
     NeedsCompactFormat,
     /// The peer does not accept this device's changes. The peer's own changes still arrive.

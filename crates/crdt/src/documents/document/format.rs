@@ -1,19 +1,16 @@
-//! The encoding of files and sync messages in either format.
+//! The encoding of files in the compact format, and the reader of the compatible format.
 
 use alloc::vec::Vec;
-use postcard::ser_flavors::Size;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::DocumentError::Envelope;
 use super::error::{refused, refused_compatible, unreadable, unwritable};
 use super::{DocumentError, frame};
 use crate::causal::ObjectId;
 use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
-use crate::codec::envelope::depth::Limit;
-use crate::codec::envelope::{DOCUMENT_FILE, decode_with, encode_with};
-use crate::codec::{EnvelopeError, Enveloped, Format, Shape};
+use crate::codec::envelope::{DOCUMENT_FILE, decode_with};
+use crate::codec::{EnvelopeError, Enveloped, Shape};
 
 /// The size limit of a saved [`Document`](super::Document) and of a sync message: 256 MiB.
 ///
@@ -24,7 +21,7 @@ pub const MAX_DOCUMENT_BYTES: usize = 256 << 20;
 /// A saved document. `S` is a `Causal` state or a reference to one. The fields are frozen.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct File<S> {
-    pub(super) document: ObjectId,
+    pub(crate) document: ObjectId,
     pub(crate) state: S,
 }
 
@@ -38,62 +35,26 @@ impl<S: Shape> Enveloped for File<S> {
     const KIND: u16 = DOCUMENT_FILE;
 }
 
-impl Format {
-    /// Returns the format that `bytes` have if they are intact.
-    pub(super) fn of(bytes: &[u8]) -> Self {
-        if bytes.starts_with(frame::START) {
-            Self::Compact
-        } else {
-            Self::Compatible
-        }
+/// Encodes `value`, unless [`decode`] would refuse to read the result as its owned form `V`.
+pub(super) fn encode<V: Enveloped + DeserializeOwned>(
+    value: &(impl Enveloped + Serialize),
+) -> Result<Vec<u8>, DocumentError> {
+    let payload = compact::to_vec(value).map_err(unwritable)?;
+    let bytes = frame::write(V::KIND as u8, V::SHAPE, &payload);
+    check_size(&bytes)?;
+    if !V::ALWAYS_DECODES {
+        decode::<V>(&bytes, &mut Budget::unlimited()).map_err(unreadable)?;
     }
-
-    /// Encodes `value`, unless [`decode`] would refuse to read the result as its owned form `V`.
-    pub(crate) fn encode<V: Enveloped + DeserializeOwned>(
-        self,
-        value: &(impl Enveloped + Serialize),
-    ) -> Result<Vec<u8>, DocumentError> {
-        let compact = || {
-            let payload = compact::to_vec(value).map_err(unwritable)?;
-            readable::<V>(frame::write(V::KIND as u8, V::SHAPE, &payload))
-        };
-        if self == Self::Compact {
-            return compact();
-        }
-        let limit = Limit::default();
-        let result = match encode_with(value, &limit) {
-            // A decoder would take the next value for the skipped field.
-            Ok(_) if limit.has_skipped.get() => {
-                Err(unwritable(postcard::Error::WontImplement.into()))
-            }
-            encoded => encoded.map_err(Envelope).and_then(readable::<V>),
-        };
-        result.map_err(|error| match error {
-            Envelope(EnvelopeError::TooLarge { .. } | EnvelopeError::TooDeep { .. }) => error,
-            Envelope(_) if compact().is_err() => error,
-            // The error of the compact format has the message of the value's type.
-            _ => compact().err().unwrap_or(DocumentError::NeedsCompactFormat),
-        })
-    }
-
-    /// Refuses a state that only the other format can hold.
-    pub(crate) fn check_holds(self, state: &impl Serialize) -> Result<(), DocumentError> {
-        let size =
-            || postcard::serialize_with_flavor(&Limit::default().apply(state), Size::default());
-        if self == Self::Compatible && size().is_err() && compact::to_vec(state).is_ok() {
-            Err(DocumentError::NeedsCompactFormat)
-        } else {
-            Ok(())
-        }
-    }
+    Ok(bytes)
 }
 
-/// Decodes a file or a message in either format.
+/// Decodes a chunk or a file. Versions 0.1.1 to 0.1.5 also saved files in the compatible format,
+/// which is a plain envelope.
 pub(super) fn decode<V: Enveloped + DeserializeOwned>(
     bytes: &[u8],
     budget: &mut Budget,
 ) -> Result<V, DocumentError> {
-    if Format::of(bytes) == Format::Compatible {
+    if !bytes.starts_with(frame::START) {
         let read =
             |payload: &[u8]| compact::decode_postcard(payload, budget).map_err(refused_compatible);
         return decode_with(bytes, MAX_DOCUMENT_BYTES, read);
@@ -130,15 +91,6 @@ pub(super) fn unframe(bytes: &[u8], kind: u16, shape: u32) -> Result<&[u8], Enve
     }
     EnvelopeError::check_end(frame.rest.len())?;
     Ok(frame.payload)
-}
-
-/// Returns `bytes` if they decode as a `V`.
-fn readable<V: Enveloped + DeserializeOwned>(bytes: Vec<u8>) -> Result<Vec<u8>, DocumentError> {
-    check_size(&bytes)?;
-    if !V::ALWAYS_DECODES {
-        decode::<V>(&bytes, &mut Budget::unlimited()).map_err(unreadable)?;
-    }
-    Ok(bytes)
 }
 
 pub(super) const fn check_size(bytes: &[u8]) -> Result<(), EnvelopeError> {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::chunks::{Ancestry, load};
-use super::format::File;
+use super::format::{File, encode};
 use super::fragments::replaceable;
 use super::incoming::conflict;
 use super::log::Log;
@@ -72,7 +72,6 @@ pub struct Document<T> {
     pub(crate) replica: CausalReplica<T>,
     pub(crate) log: Log<T>,
     pub(super) links: Links,
-    format: Format,
     memory_limit: usize,
     pub(super) ancestry: Ancestry,
     /// Counts the replacements of [fragments](super::fragments), which no delta shows.
@@ -125,8 +124,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Opens the bytes that [`save`](Self::save) returned, on any device and at any earlier time.
-    /// The bytes can also be concatenated [chunks](Self::changes_since). The handle keeps the
-    /// [`Format`] of the file.
+    /// The bytes can also be concatenated [chunks](Self::changes_since).
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
@@ -186,17 +184,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let restored = CausalReplica::restore(document, replica, state);
         let opened = Self::from_replica(restored.map_err(|_| reused)?);
         Ok(Self {
-            format: Format::of(file),
             memory_limit,
             ancestry,
             ..opened
         })
     }
 
-    /// Sets the format of the files and messages that this handle writes. See [`Format`].
+    /// Returns the handle unchanged, because every handle writes [`Format::Compact`].
     #[must_use = "this returns the handle"]
-    pub const fn with_format(mut self, format: Format) -> Self {
-        self.format = format;
+    pub const fn with_format(self, _format: Format) -> Self {
         self
     }
 
@@ -228,11 +224,6 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         self
     }
 
-    /// Returns the format that this handle writes. Merging a file does not change it.
-    pub const fn format(&self) -> Format {
-        self.format
-    }
-
     /// Returns the ID that all copies of this document share.
     pub const fn id(&self) -> ObjectId {
         self.replica.object()
@@ -245,20 +236,19 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] if the document is too large or too deeply nested to be opened
-    ///   again, if a value with `#[derive(Value)]` would decode to a different value (as
-    ///   `Some(None)` does), or if serialising one of your values fails in [`Format::Compatible`].
+    ///   again, or if a value with `#[derive(Value)]` would decode to a different value, as
+    ///   `Some(None)` does.
     /// - [`DocumentError::UnsupportedValue`] if one of your values cannot be stored and read back.
     ///   To detect this, `save` decodes the bytes that it has just encoded. It skips the check if
     ///   `T` consists only of this crate's CRDTs, structs with `#[derive(Crdt)]`, types with
     ///   `#[derive(Value)]`, `Unknown`, scalars, `Float`, strings and `Option`s, with no recursive
     ///   or added field, `Merged`, `OneOf`, tuple or `Vec`. A derived value may hold the last two.
-    /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         let file = File {
             document: self.id(),
             state: self.replica.state(),
         };
-        self.format.encode::<File<Causal<T>>>(&file)
+        encode::<File<Causal<T>>>(&file)
     }
 
     /// Edits the document, and returns the result of the closure.
@@ -271,8 +261,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let is_logged = self.is_logged();
         let estimate = self.log.take_estimate();
         let guard = SkipOnPanic(&mut self.log);
-        let (result, is_changed) =
-            (self.replica).change_into(&mut delta, is_logged, self.format, change);
+        let (result, is_changed) = (self.replica).change_into(&mut delta, is_logged, change);
         mem::forget(guard);
         if is_changed && is_logged {
             self.log.push(None, delta, estimate);
@@ -297,7 +286,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ) -> Result<R, E> {
         let estimate = self.log.take_estimate();
         let mut draft = self.replica.draft();
-        let (result, delta) = draft.change_returning(self.format, change);
+        let (result, delta) = draft.change_returning(change);
         if result.is_ok() {
             self.replica = draft;
             self.record(None, delta, estimate);
@@ -318,7 +307,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             return self.try_change(change);
         }
         let estimate = self.log.take_estimate();
-        let (result, delta) = self.replica.transact(before, self.format, change)?;
+        let (result, delta) = self.replica.transact(before, change)?;
         self.record(None, delta, estimate);
         Ok(result)
     }
@@ -335,7 +324,6 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::WrongDocument`] if `file` is a copy of another document.
     /// - [`DocumentError::ReplicaIdReused`] if the copies reveal that two handles had one ID.
-    /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     /// - [`DocumentError::OverMemoryLimit`] if `file` exceeds the handle's memory limit.
     pub fn merge(&mut self, file: &[u8]) -> Result<Vec<Path>, DocumentError> {
         let held = (self.id(), self.known_chunks());
@@ -352,16 +340,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         Ok(paths.into_vec())
     }
 
-    /// Makes this handle a compact copy of the document `id`, with the same contents.
+    /// Makes this handle a copy of the document `id`, with the same contents.
     #[cfg(all(feature = "cluster", feature = "json"))]
     pub(crate) const fn rebind(&mut self, id: ObjectId) {
         self.replica.set_object(id);
-        self.make_compact();
-    }
-
-    #[cfg(feature = "json")]
-    pub(crate) const fn make_compact(&mut self) {
-        self.format = Format::Compact;
     }
 
     fn from_replica(replica: CausalReplica<T>) -> Self {
@@ -369,7 +351,6 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             replica,
             log: Log::default(),
             links: Links::default(),
-            format: Format::default(),
             memory_limit: usize::MAX,
             ancestry: Ancestry::default(),
             replacements: 0,
@@ -443,7 +424,6 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         news: &Causal<T>,
         mut paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
-        self.format.check_holds(news)?;
         let mut added = CausalContext::default();
         if let Some(paths) = &mut paths {
             let obsolete = news.context().intersection(self.replica.state().context());

@@ -1,10 +1,8 @@
 //! The exchange of messages between a document and its peers.
 //!
-//! [`compact`] is the protocol, and [`packet`] has its messages. [`compat`] serves the handles and
-//! peers with [`Format::Compatible`].
+//! [`compact`] is the protocol, and [`packet`] has its messages.
 
 mod compact;
-mod compat;
 mod packet;
 
 use alloc::borrow::Cow;
@@ -14,32 +12,18 @@ use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Crdt, Document, DocumentError, Format, Path, Paths};
+use super::{Crdt, Document, DocumentError, Path, Paths};
 use crate::causal::Causal;
 use crate::codec::Shape;
-use crate::traits::Choices;
 use compact::{CompactLink, Outcome};
-use compat::Fallback;
 use packet::{Content, Packet, Route};
-
-/// Returns a delay for a repetition, in calls, that falls into step with no periodic loss. The
-/// delay is below `attempt` and below 64, so a link outlasts any loss with a shorter period.
-fn scattered(attempt: usize) -> usize {
-    Choices::new(attempt as u64).pick(attempt.min(64))
-}
 
 /// The links of one handle, by the name of the peer.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    peers: BTreeMap<String, Peer>,
+    peers: BTreeMap<String, CompactLink>,
     /// The last probe. It outlives the links, so that a late echo never matches a new probe.
     probes: u64,
-}
-
-#[derive(Debug, Default)]
-struct Peer {
-    compact: CompactLink,
-    fallback: Fallback,
 }
 
 impl Links {
@@ -48,21 +32,13 @@ impl Links {
     }
 
     /// Returns the link to `peer`, which is created if necessary, and the last probe.
-    fn open(&mut self, peer: &str) -> (&mut Peer, &mut u64) {
+    fn open(&mut self, peer: &str) -> (&mut CompactLink, &mut u64) {
         if !self.peers.contains_key(peer) {
-            self.peers.insert(peer.into(), Peer::new(self.probes));
+            self.peers
+                .insert(peer.into(), CompactLink::new(self.probes));
         }
         let link = self.peers.get_mut(peer).expect("the link exists");
         (link, &mut self.probes)
-    }
-}
-
-impl Peer {
-    fn new(probes: u64) -> Self {
-        Self {
-            compact: CompactLink::new(probes),
-            ..Self::default()
-        }
     }
 }
 
@@ -83,49 +59,37 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// If `receive` is returning errors for the peer's changes, this method can return `None`
     /// although the copies differ.
     ///
-    /// | | Both devices use [`Format::Compact`] | Otherwise |
-    /// |---|---|---|
-    /// | overhead of a message | about 12 bytes; 70 while connecting | up to about 60 bytes |
-    /// | a change is sent again | when a reply shows its loss | in each call, until confirmed |
-    /// | equal copies reconnect with | hashes | digests |
-    /// | the bytes of other reconnections follow | the difference | the document |
-    /// | a server can open a handle per request | yes | no |
+    /// A message has about 12 bytes of overhead, or 70 while connecting. A change is sent again
+    /// only when a reply shows its loss. Equal copies reconnect by comparing hashes, and the bytes
+    /// of other reconnections follow the size of the difference.
     ///
     /// After a restart, or if the peer is far behind, copies that differ exchange
     /// [`Digest`](crate::Digest)s, which summarise the writes that each copy has seen. The exchange
     /// takes time linear in the size of the document, but sends only the values that the peer's
-    /// digest lacks. In the compact format, a large change that is lost or refused is sent again
-    /// only after 4 more calls of this method, or after up to 320 calls if it keeps failing. Later
-    /// changes wait with it, however small they are.
-    ///
-    /// A peer whose program does not support the compact format refuses the first messages of a
-    /// handle that uses that format. The handle switches to the peer's protocol once it receives a
-    /// message from the peer. If a change then needs the compact format, every second call fails
-    /// with [`DocumentError::NeedsCompactFormat`], and the peer gets no further change until the
-    /// peer uses the compact format. Keep calling, because the calls that succeed let the peer's
-    /// own changes arrive.
+    /// digest lacks. A large change that is lost or refused is sent again only after 4 more calls
+    /// of this method, or after up to 320 calls if it keeps failing. Later changes wait with it,
+    /// however small they are.
     ///
     /// # Refused changes
     ///
-    /// If a peer that uses [`Format::Compact`] refuses a change, this handle stops sending changes
-    /// to that peer, but still receives the peer's changes. `sync_message` then returns
+    /// If a peer refuses a change, this handle stops sending changes to that peer, but still
+    /// receives the peer's changes. `sync_message` then returns
     /// [`DocumentError::RefusedByPeer`] in place of `None`. Keep calling: the handle sends its
     /// changes again after any change that did not come from that peer, such as a local edit, and
     /// when either device restarts or calls [`forget_peer`](Self::forget_peer).
     ///
     /// # Over HTTP
     ///
-    /// In the compact format, a server needs to keep only the saved document between requests. The
-    /// server must handle the requests for one file one at a time, and must reply even if `receive`
-    /// fails. An edit usually takes one request, which includes a digest. To poll for changes, a
-    /// client with nothing to send calls [`forget_peer`](Self::forget_peer), so that `sync_message`
-    /// returns a request instead of `None`.
+    /// A server needs to keep only the saved document between requests. The server must handle the
+    /// requests for one file one at a time, and must reply even if `receive` fails. An edit usually
+    /// takes one request, which includes a digest. To poll for changes, a client with nothing to
+    /// send calls [`forget_peer`](Self::forget_peer), so that `sync_message` returns a request
+    /// instead of `None`.
     ///
     /// ```
-    /// use crdt::document::Format;
     /// use crdt::{Document, Text};
     ///
-    /// let mut client = Document::<Text>::new()?.with_format(Format::Compact);
+    /// let mut client = Document::<Text>::new()?;
     /// let mut file = client.save()?;
     /// client.change(|text| text.push_str("Hello"));
     /// while let Some(request) = client.sync_message("server")? {
@@ -144,23 +108,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// The errors of [`save`](Self::save), and [`DocumentError::RefusedByPeer`].
     pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
-        let format = self.format();
-        let local = &self.replica;
-        let log = &self.log;
         let (link, probes) = self.links.open(peer);
-        if link.fallback.skips_call(log.version()) {
-            return Ok(None);
-        }
-        if format == Format::Compatible || link.fallback.link.is_some() {
-            return link.send_compatible(local, log, format);
-        }
-        let link = &mut link.compact;
-        let bytes = match compat::invitation(link, local, log) {
-            Some(invitation) => Some(invitation.encode(format)?),
-            None => link.send(local, log, probes)?,
-        };
-        link.unanswered += u64::from(bytes.is_some());
-        Ok(bytes)
+        link.send(&self.replica, &self.log, probes)
     }
 
     /// Applies a message from `peer`, and returns the paths of the changed values in ascending
@@ -178,7 +127,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   sync message for type `T`.
     /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
     ///   `T` wrote data that this version cannot hold.
-    /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
+    /// - [`DocumentError::NeedsCompactFormat`] if `message` has the compatible format.
     /// - [`DocumentError::OverMemoryLimit`] if `message` exceeds the handle's memory limit. If the
     ///   peer's digest alone exceeds it, sync stops in both directions.
     /// - [`DocumentError::WrongDocument`] if `message` belongs to another document.
@@ -186,14 +135,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   that this handle did not make.
     ///
     /// A refused message changes no data, and sync can continue. If the peer has a newer version of
-    /// `T` and this device refuses its changes, this device's own changes still reach the peer. The
-    /// exception is a program built on version 0.1.1 of this crate: while it refuses an unknown
-    /// field, its own changes do not reach the peer.
+    /// `T` and this device refuses its changes, this device's own changes still reach the peer.
     ///
-    /// After two handles with [`Format::Compact`] have completed their handshake, their messages
-    /// omit the document ID. If such a message reaches a third handle, that handle ignores it and
-    /// starts a new handshake. If the third handle holds a different document, the original
-    /// sender's `receive` then returns [`DocumentError::WrongDocument`].
+    /// After two handles have completed their handshake, their messages omit the document ID. If
+    /// such a message reaches a third handle, that handle ignores it and starts a new handshake.
+    /// If the third handle holds a different document, the original sender's `receive` then returns
+    /// [`DocumentError::WrongDocument`].
     pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
         let mut paths = Paths::in_whole_state();
         self.receive_one(peer, message, Some(&mut paths))?;
@@ -233,44 +180,28 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     fn receive_one(
         &mut self,
         peer: &str,
-        message: &[u8],
-        paths: Option<&mut Paths>,
-    ) -> Result<(), DocumentError> {
-        if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
-            self.receive_packet(peer, message, paths)
-        } else {
-            self.receive_compatible(peer, message, paths)
-        }
-    }
-
-    fn receive_packet(
-        &mut self,
-        peer: &str,
         bytes: &[u8],
         paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
         let document = self.id();
         let replica = self.replica.id();
-        let format = self.format();
         let to = Some(replica);
         let before = self.log.version();
-        let remote = self.links.peers.get(peer).map(|link| &link.compact.remote);
+        let remote = self.links.peers.get(peer).map(|link| &link.remote);
         let chain = remote.and_then(|remote| remote.their_chain.as_ref());
         let received = remote.and_then(|remote| remote.their_included);
         let remote = remote.and_then(|remote| remote.id);
         let route = remote.map(|from| Route { document, from, to });
         let decoded = Packet::decode::<T>(bytes, route, chain, self.budget())?;
-        if let Some((packet, _)) = &decoded {
-            self.check_document(packet.route.document)?;
-            if packet.route.from == replica {
-                return Ok(());
-            }
-        }
-        let Some((packet, mut body)) = decoded.filter(|_| format == Format::Compact) else {
+        let Some((packet, mut body)) = decoded else {
             let (link, _) = self.links.open(peer);
-            link.prompt(format);
+            link.remote.owed.hello = true;
             return Ok(());
         };
+        self.check_document(packet.route.document)?;
+        if packet.route.from == replica {
+            return Ok(());
+        }
         let header = &packet.header;
         let from = Some(packet.route.from);
         let is_addressed = packet.route.to == to;
@@ -312,23 +243,18 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         };
         let outcome = joined.as_ref().copied().unwrap_or_else(Outcome::Refused);
         let (link, _) = self.links.open(peer);
-        link.fallback.end();
-        let compact = &mut link.compact;
         let version = self.log.version();
-        compact.note_received(&packet, digest, outcome, &self.replica, version, probes);
+        link.note_received(&packet, digest, outcome, &self.replica, version, probes);
         let is_latest = joined.is_ok() && Some(header.version) >= received;
         if is_latest && let Some(chain) = packet.chain(bytes, body.tables) {
-            compact.remote.their_chain = Some(chain);
+            link.remote.their_chain = Some(chain);
         }
         self.drop_acknowledged();
         joined.map(drop)
     }
 
     fn drop_acknowledged(&mut self) {
-        let acknowledged = |link: &Peer| match &link.fallback.link {
-            Some(link) => link.acknowledged(),
-            None => link.compact.remote.our_included.unwrap_or(0),
-        };
+        let acknowledged = |link: &CompactLink| link.remote.our_included.unwrap_or(0);
         let slowest = self.links.peers.values().map(acknowledged).min();
         if !self.log.is_followed() {
             self.log.drop_through(slowest.unwrap_or(u64::MAX));

@@ -10,8 +10,8 @@ use serde_json::Value;
 use twox_hash::XxHash3_64;
 
 use super::chunks::load;
-use super::format::File;
-use super::{Document, DocumentError, Format, frame};
+use super::format::{self, File};
+use super::{Document, DocumentError, frame};
 use crate::causal::edit::Author;
 use crate::causal::{Causal, CausalReplica, Crdt, ObjectId, ReplicaId};
 use crate::codec::Shape;
@@ -55,7 +55,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// [`DocumentError::View`] if `plain` does not fit `T`, and the errors of [`save`](Self::save).
     pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
-        self.add_template(&Forms::of_plain(plain, self.format())?)
+        self.add_template(&Forms::of_plain(plain)?)
     }
 
     /// Returns a template as bytes for [`fill_frozen_template`](Self::fill_frozen_template).
@@ -64,7 +64,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// The errors of [`fill_template`](Self::fill_template).
     pub fn freeze_template(plain: &impl Serialize) -> Result<Vec<u8>, DocumentError> {
-        let Forms::<T> { current, earlier } = Forms::of_plain(plain, Format::Compact)?;
+        let Forms::<T> { current, earlier } = Forms::of_plain(plain)?;
         let mut frozen = encode(&current)?;
         for form in &earlier {
             frozen.extend(encode(form)?);
@@ -119,23 +119,23 @@ pub(crate) struct Forms<T> {
 }
 
 impl<T: View + Shape + Serialize + DeserializeOwned> Forms<T> {
-    fn of_plain(plain: &impl Serialize, format: Format) -> Result<Self, DocumentError> {
+    fn of_plain(plain: &impl Serialize) -> Result<Self, DocumentError> {
         let mut written = crate::traits::view::template_to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
         written.sort_all_objects();
         let json = with_floats(&written, whole_as_integer);
-        let current = events_of::<T>(&json, format)?;
+        let current = events_of::<T>(&json)?;
 
         // Version 0.1.2 kept `1.0` in Rust, and misread some numbers from JavaScript.
         let mut earlier = Vec::new();
         for form in [written, with_floats(&json, misread)] {
             if form != json {
-                earlier.push(events_of::<T>(&form, format)?);
+                earlier.push(events_of::<T>(&form)?);
             }
         }
         if HAS_ARBITRARY_PRECISION {
             // An object that only looks like a rich text may not take the wrapped numbers.
-            earlier.extend(events_of(&with_wrapped_numbers(&json, false), format));
+            earlier.extend(events_of(&with_wrapped_numbers(&json, false)));
         }
         earlier.retain(|form| form.context() != current.context());
         Ok(Self { current, earlier })
@@ -175,11 +175,10 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Forms<T> {
 /// The writer's ID is a hash of the events themselves, so that one dot never gets two meanings.
 fn events_of<T: View + Shape + Serialize + DeserializeOwned>(
     json: &Value,
-    format: Format,
 ) -> Result<Causal<T>, DocumentError> {
     let write = |writer| {
         let mut writer = CausalReplica::<T>::new(ANY_DOCUMENT, ReplicaId(writer));
-        let (result, state) = writer.change_returning(format, |edit| {
+        let (result, state) = writer.change_returning(|edit| {
             edit.parts().2.author = Author::Template;
             T::fill(edit, json)
         });
@@ -192,5 +191,5 @@ fn encode<T: Crdt + Shape + Serialize + DeserializeOwned>(
     state: &Causal<T>,
 ) -> Result<Vec<u8>, DocumentError> {
     let document = ANY_DOCUMENT;
-    Format::Compact.encode::<File<Causal<T>>>(&File { document, state })
+    format::encode::<File<Causal<T>>>(&File { document, state })
 }

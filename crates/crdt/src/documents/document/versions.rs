@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::chunks::load;
-use super::{Document, DocumentError, Format};
+use super::{Document, DocumentError};
 use crate::causal::inspect::{Inspection, found_dots};
 use crate::causal::{Causal, Crdt, Edit, Events};
 use crate::codec::Shape;
@@ -20,8 +20,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> Document<T> {
     /// [`Doc::restore_version`](crate::Doc::restore_version) has the rules.
     ///
     /// # Errors
-    /// The errors of [`merge`](Self::merge), and [`DocumentError::NeedsCompactFormat`] unless the
-    /// handle has [`Format::Compact`]. The document is then unchanged.
+    /// The errors of [`merge`](Self::merge). The document is then unchanged.
     pub fn restore_version(&mut self, version: &[u8]) -> Result<(), DocumentError> {
         let version = self.merge_version(version)?;
         self.restore(&version);
@@ -61,9 +60,6 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> Document<T> {
 
     /// Decodes a version, merges its changes if this copy lacks any, and adds the later templates.
     pub(crate) fn merge_version(&mut self, bytes: &[u8]) -> Result<Causal<T>, DocumentError> {
-        if self.format() != Format::Compact {
-            return Err(DocumentError::NeedsCompactFormat);
-        }
         let (mut file, _) = load::<T>(bytes, None, &mut self.budget())?;
         self.check_document(file.document)?;
         file.state.validate()?;

@@ -275,7 +275,7 @@ impl Edit<'_, Json> {
     }
 
     fn max_depth(&self) -> usize {
-        super::max_depth(self.is_compact())
+        super::max_depth(self.is_in_document())
     }
 
     fn route(&self, pointer: &Pointer<'_>) -> Result<Route<'_>, JsonError> {

@@ -13,7 +13,7 @@ use super::{Inverse, Undo};
 use crate::causal::edit::Author;
 use crate::causal::inspect::{Inspection, find_unknown, inspect};
 use crate::causal::{Causal, CausalContext, Crdt, Edit};
-use crate::codec::{Format, Shape};
+use crate::codec::Shape;
 use crate::document::follower::Follower;
 use crate::document::{Document, DocumentError};
 use crate::lattice::Lattice as _;
@@ -134,13 +134,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// Creates an empty history for `document`, which keeps the last 1,000 steps.
     ///
     /// # Errors
-    /// [`DocumentError::NeedsCompactFormat`] unless the document has [`Format::Compact`], the only
-    /// format that can encode the text and list positions that an undo restores. Every device that
-    /// receives such an undo must use that format too.
+    /// This function does not fail: every document supports undo.
     pub fn new(document: &Document<T>) -> Result<Self, DocumentError> {
-        if document.format() != Format::Compact {
-            return Err(DocumentError::NeedsCompactFormat);
-        }
         Ok(Self::of(document))
     }
 

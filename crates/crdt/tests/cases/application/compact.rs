@@ -1,26 +1,26 @@
-//! The compact format of documents, and the errors that both formats share.
+//! The compact format of documents, and the files in the compatible format that they also read.
 
 use crdt::document::{DocumentError, Format};
 use crdt::encoding::{EnvelopeError, Shape};
 use crdt::json::JsonError;
-use crdt::{Crdt, Document, Json, ObjectId, Register, Text};
+use crdt::undo::History;
+use crdt::{CausalReplica, Crdt, Document, Json, ObjectId, Register, ReplicaId, Text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::compatible;
 use crate::samples::is_full;
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-const FORMATS: [Format; 2] = [Format::Compatible, Format::Compact];
 
 trait Stored: Crdt + Shape + Serialize + DeserializeOwned {}
 impl<T: Crdt + Shape + Serialize + DeserializeOwned> Stored for T {}
 
 /// Returns a document whose IDs are as large as random ones.
-fn document<T: Stored>(writer: u64, format: Format) -> Document<T> {
+fn document<T: Stored>(writer: u64) -> Document<T> {
     let random = writer.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    Document::<T>::new_with_random(ObjectId(u64::MAX), random).with_format(format)
+    Document::<T>::new_with_random(ObjectId(u64::MAX), random)
 }
 
 fn sync<A: Stored, B: Stored>(
@@ -40,7 +40,7 @@ fn sync<A: Stored, B: Stored>(
 
 /// Returns a document with every kind of run, from two writers.
 fn sample() -> Outcome<Document<Json>> {
-    let [mut a, mut b] = [1, 2].map(|writer| document::<Json>(writer, Format::Compact));
+    let [mut a, mut b] = [1, 2].map(|writer| document::<Json>(writer));
     a.change(|json| json.set("", &json!({"list": [-1, 0.5, {"list": [true]}]})))?;
     a.change(|json| json.set_text("/text", "hello"))?;
     b.merge(&a.save()?)?;
@@ -89,18 +89,52 @@ fn compact_file_has_frozen_bytes_that_the_envelope_decoder_refuses() -> Outcome 
 }
 
 #[test]
-fn open_keeps_the_format_of_the_file_and_merge_that_of_the_handle() -> Outcome {
-    assert_eq!(Document::<Json>::new()?.format(), Format::Compatible);
-    for written in FORMATS {
-        let file = sample()?.with_format(written).save()?;
-        let opened = Document::<Json>::open(&file)?;
-        assert_eq!((opened.format(), &opened.save()?), (written, &file));
-        for own in FORMATS {
-            let mut other = document::<Json>(3, own);
-            other.merge(&file)?;
-            assert_eq!((other.format(), &*other), (own, &*opened));
-        }
+fn file_of_either_format_opens_and_merges_as_a_compact_document() -> Outcome {
+    let sample = sample()?;
+    for file in compatible::both_files(&sample) {
+        let opened = Document::<Json>::open(&file)?.with_format(Format::Compact);
+        assert_eq!(opened.save()?, sample.save()?);
+        let mut other = document::<Json>(3);
+        other.merge(&file)?;
+        assert_eq!(other.save()?, sample.save()?);
     }
+    Ok(())
+}
+
+#[test]
+fn copies_of_a_compatible_file_undo_sync_merge_and_restore() -> Outcome {
+    let mut stored = sample()?;
+    let version = compatible::save(&stored);
+    stored.change(|json| json.set("/later", &json!(1)))?;
+    let later = compatible::save(&stored);
+
+    let mut a = Document::<Json>::open(&version)?;
+    let mut history = History::new(&a)?;
+    history.change(&mut a, |json| json.splice("/text", 0..3, ""))?;
+    assert!(history.undo(&mut a));
+    a.change(|json| json.set("/deep", &nested("/k", 30)))?;
+    let mut b = Document::<Json>::open(&later)?;
+    sync(&mut a, &mut b)?;
+    assert_eq!(a.save()?, b.save()?);
+    assert_eq!(b.get("/text"), stored.get("/text"));
+    assert!(a.get("/later").is_some() && b.get("/deep").is_some());
+    assert!(a.merge(&later)?.is_empty() && b.merge(&version)?.is_empty());
+
+    b.restore_version(&version)?;
+    assert_eq!(b.to_value(), sample()?.to_value());
+    Ok(())
+}
+
+#[test]
+fn first_chunk_replaces_a_compatible_file() -> Outcome {
+    let file = compatible::save(&sample()?);
+    let mut opened = Document::<Json>::open(&file)?;
+    let saved = opened.resume_saving(&file)?;
+    opened.change(|json| json.set("/later", &json!(1)))?;
+    let chunk = opened.changes_since(saved, file.len() as u64)?;
+    let chunk = chunk.ok_or("no chunk")?;
+    assert!(chunk.is_whole);
+    assert_eq!(*Document::<Json>::open(&chunk.bytes)?, *opened);
     Ok(())
 }
 
@@ -116,7 +150,7 @@ fn thousand_json_records_take_at_most_104_kb() -> Outcome {
         });
         (format!("card-{number:04}"), card)
     });
-    let mut board = document::<Json>(1, Format::Compact);
+    let mut board = document::<Json>(1);
     board.change(|json| json.set("/cards", &cards.collect()))?;
     let file = board.save()?;
     assert!(file.len() <= 104_000, "{} bytes", file.len());
@@ -127,7 +161,7 @@ fn thousand_json_records_take_at_most_104_kb() -> Outcome {
 #[test]
 fn damaged_compact_file_is_refused_and_changes_nothing() -> Outcome {
     let file = sample()?.save()?;
-    let mut other = document::<Json>(3, Format::Compact);
+    let mut other = document::<Json>(3);
     for bit in 0..8 * file.len() {
         let mut flipped = file.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
@@ -179,35 +213,29 @@ impl Shape for Awkward {
 
 #[test]
 fn value_that_cannot_be_read_back_is_neither_saved_nor_sent() -> Outcome {
-    for format in FORMATS {
-        for value in [
-            Awkward::Tagged(Tagged::Done),
-            Awkward::Flattened {
-                inner: Tagged::Done,
-            },
-            Awkward::Skipped {
-                inner: None,
-                next: None,
-            },
-        ] {
-            let is_unencodable =
-                format == Format::Compatible && matches!(value, Awkward::Flattened { .. });
-            let [mut a, mut b] = [1, 2].map(|writer| document::<Register<Awkward>>(writer, format));
-            a.change(|register| register.set(value));
-            for error in [a.save().unwrap_err(), sync(&mut a, &mut b).unwrap_err()] {
-                let text = error.to_string();
-                match error {
-                    DocumentError::Envelope(EnvelopeError::Unencodable { .. })
-                        if is_unencodable => {}
-                    DocumentError::UnsupportedValue { .. } if !is_unencodable => {}
-                    other => panic!("{other:?}"),
-                }
-                assert!(text.contains("#[derive(Value)]") && text.contains("Cbor<T>"));
-            }
-            a.change(|register| register.set(Awkward::Plain));
-            sync(&mut a, &mut b)?;
-            assert_eq!(a.save()?, b.save()?);
+    for value in [
+        Awkward::Tagged(Tagged::Done),
+        Awkward::Flattened {
+            inner: Tagged::Done,
+        },
+        Awkward::Skipped {
+            inner: None,
+            next: None,
+        },
+    ] {
+        let [mut a, mut b] = [1, 2].map(|writer| document::<Register<Awkward>>(writer));
+        a.change(|register| register.set(value));
+        for error in [a.save().unwrap_err(), sync(&mut a, &mut b).unwrap_err()] {
+            let text = error.to_string();
+            assert!(
+                matches!(error, DocumentError::UnsupportedValue { .. }),
+                "{text}"
+            );
+            assert!(text.contains("#[derive(Value)]") && text.contains("Cbor<T>"));
         }
+        a.change(|register| register.set(Awkward::Plain));
+        sync(&mut a, &mut b)?;
+        assert_eq!(a.save()?, b.save()?);
     }
     Ok(())
 }
@@ -250,36 +278,36 @@ impl Shape for Status {
 
 #[test]
 fn data_of_a_newer_struct_is_refused_with_its_cause() {
-    for format in FORMATS {
-        let refusal = |change: fn(&mut crdt::Edit<'_, Note>)| {
-            let mut new = document::<Note>(1, format);
-            let mut old = document::<older::Note>(2, format);
-            new.change(change);
-            let error = old.merge(&new.save().unwrap()).unwrap_err();
-            assert_eq!(sync(&mut new, &mut old).as_ref(), Err(&error));
-            error
-        };
-        match refusal(|note| note.added().push_str("x")) {
-            DocumentError::UnknownField { name, field, .. } => {
-                assert_eq!([name, field], ["Note", "added"]);
-            }
-            other => panic!("{other:?}"),
+    let refusal = |change: fn(&mut crdt::Edit<'_, Note>)| {
+        let mut new = document::<Note>(1);
+        let mut old = document::<older::Note>(2);
+        new.change(change);
+        let error = old.merge(&new.save().unwrap()).unwrap_err();
+        assert_eq!(sync(&mut new, &mut old).as_ref(), Err(&error));
+        let compatible = old.merge(&compatible::save(&new)).unwrap_err();
+        if matches!(error, DocumentError::UnknownField { .. }) {
+            assert_eq!(compatible, error);
+        } else {
+            let cause = postcard::Error::SerdeDeCustom;
+            assert_eq!(compatible, EnvelopeError::Invalid { cause }.into());
         }
-        for (error, cause) in [
-            (
-                refusal(|note| note.retyped().push_str("x")),
-                "\"retyped\" of `Note`",
-            ),
-            (refusal(|note| note.status().set(Status::Done)), "variant"),
-        ] {
-            if format == Format::Compatible {
-                let cause = postcard::Error::SerdeDeCustom;
-                assert_eq!(error, EnvelopeError::Invalid { cause }.into());
-                continue;
-            }
-            assert!(matches!(error, DocumentError::Incompatible { .. }));
-            assert!(error.to_string().contains(cause), "{error}");
+        error
+    };
+    match refusal(|note| note.added().push_str("x")) {
+        DocumentError::UnknownField { name, field, .. } => {
+            assert_eq!([name, field], ["Note", "added"]);
         }
+        other => panic!("{other:?}"),
+    }
+    for (error, cause) in [
+        (
+            refusal(|note| note.retyped().push_str("x")),
+            "\"retyped\" of `Note`",
+        ),
+        (refusal(|note| note.status().set(Status::Done)), "variant"),
+    ] {
+        assert!(matches!(error, DocumentError::Incompatible { .. }));
+        assert!(error.to_string().contains(cause), "{error}");
     }
 }
 
@@ -299,7 +327,7 @@ fn on_small_stack(test: impl FnOnce() -> Outcome + Send + 'static) -> Outcome {
 fn use_deepest_json(step: &str) -> Outcome {
     let value = nested(step, 128);
     let leaf = &step.repeat(128);
-    let mut a = document::<Json>(1, Format::Compact);
+    let mut a = document::<Json>(1);
     a.change(|json| json.set("", &value))?;
     let mut b = Document::<Json>::open(&a.save()?)?;
     assert_eq!(b.to_value(), value);
@@ -370,26 +398,13 @@ fn bytes_of_deeper_json_are_refused() -> Outcome {
 }
 
 #[test]
-fn compatible_handle_does_not_write_accept_or_pass_on_deep_json() -> Outcome {
-    let mut old = document::<Json>(1, Format::Compatible);
-    let mut new = document::<Json>(2, Format::Compact);
-    let deep = nested("/k", 21);
-    assert_eq!(
-        old.change(|json| json.set("", &deep)),
-        Err(JsonError::TooDeep { limit: 20 })
-    );
-    new.change(|json| json.set("", &deep))?;
-    let before = old.save()?;
-    let refusal = Some(DocumentError::NeedsCompactFormat);
-    assert_eq!(old.merge(&new.save()?).err(), refusal);
-    assert_eq!(sync(&mut new, &mut old).err(), refusal);
-    assert_eq!(old.save()?, before);
-    let mut old = Document::<Json>::open(&new.save()?)?.with_format(Format::Compatible);
-    assert_eq!(old.save(), Err(DocumentError::NeedsCompactFormat));
-    let sent = sync(&mut old, &mut document::<Json>(3, Format::Compatible));
-    assert_eq!(sent, Err(DocumentError::NeedsCompactFormat));
-    assert_eq!(old.with_format(Format::Compact).save(), new.save());
-    Ok(())
+fn replica_outside_a_document_does_not_write_deep_json() {
+    let mut replica = CausalReplica::<Json>::new(ObjectId(1), ReplicaId(1));
+    let _delta = replica.change(|json| {
+        let too_deep = Err(JsonError::TooDeep { limit: 20 });
+        assert_eq!(json.set("", &nested("/k", 21)), too_deep);
+        assert_eq!(json.set("", &nested("/k", 20)), Ok(()));
+    });
 }
 
 #[test]
@@ -399,7 +414,7 @@ fn document_refuses_a_skipped_field_that_a_plain_envelope_accepts() {
         inner: None,
         next: Some((5, 0)),
     };
-    let mut a = document::<Register<Awkward>>(1, Format::Compatible);
+    let mut a = document::<Register<Awkward>>(1);
     a.change(|register| register.set(value));
     assert!(a.save().is_err() && crdt::encoding::encode(&*a).is_ok());
 }

@@ -1,7 +1,6 @@
 //! Tests of `Document`.
 
 mod changes;
-mod fallback;
 mod faults;
 mod formats;
 mod protocol;
@@ -9,7 +8,7 @@ mod schedules;
 mod simulation;
 mod structs;
 
-use crdt::document::{Format, Path};
+use crdt::document::Path;
 use crdt::{AddWinsSet, Document, ObjectId, OrMap};
 
 type Tags = OrMap<String, AddWinsSet<String>>;
@@ -17,61 +16,17 @@ type Doc = Document<Tags>;
 
 const ID: ObjectId = ObjectId(7);
 
-/// Defines the helpers that create documents, for devices with the two given formats.
-macro_rules! devices {
-    ($first:ident, $second:ident) => {
-        const FORMATS: [Format; 2] = [Format::$first, Format::$second];
-        const IS_COMPACT: bool = matches!(FORMATS, [Format::Compact, Format::Compact]);
-
-        /// Returns an empty document in the format of the device `index`.
-        fn device(index: usize) -> Doc {
-            empty().with_format(FORMATS[index % 2])
-        }
-
-        /// Returns two synced documents with the key `base`.
-        fn pair() -> (Doc, Doc) {
-            let mut a = device(0);
-            let mut b = device(1);
-            add(&mut a, "base", "x");
-            sync(&mut a, &mut b);
-            (a, b)
-        }
-    };
-}
-
-devices!(Compatible, Compatible);
-
-/// Repeats the tests of sync with other formats.
-macro_rules! repeat {
-    ($name:ident, $first:ident, $second:ident) => {
-        #[path = "document"]
-        #[expect(clippy::duplicate_mod, reason = "the tests use other helpers here")]
-        mod $name {
-            use super::{
-                AddWinsSet, Doc, Format, ID, ObjectId, Tags, add, deliver, empty, keys, message,
-            };
-            use super::{open, poll, printed, remove, save, state, sync, sync_as};
-            devices!($first, $second);
-            mod faults;
-            mod schedules;
-            mod simulation;
-        }
-    };
-}
-
-repeat!(compact, Compact, Compact);
-repeat!(mixed, Compact, Compatible);
-
 fn empty() -> Doc {
     Doc::with_id(ID).expect("the system has randomness")
 }
 
-/// Returns the state of `doc` in a form that does not depend on its format.
-fn state(doc: &Doc) -> Vec<u8> {
-    match doc.format() {
-        Format::Compatible => save(doc),
-        _ => save(&open(&save(doc)).with_format(Format::Compatible)),
-    }
+/// Returns two synced documents with the key `base`.
+fn pair() -> (Doc, Doc) {
+    let mut a = empty();
+    let mut b = empty();
+    add(&mut a, "base", "x");
+    sync(&mut a, &mut b);
+    (a, b)
 }
 
 fn save(doc: &Doc) -> Vec<u8> {
@@ -126,7 +81,7 @@ fn sync_as(a: &mut Doc, b: &mut Doc, names: [&str; 2]) -> usize {
         let sent = send(a, b, names) + send(b, a, [names[1], names[0]]);
         if sent == 0 {
             assert_eq!(**a, **b, "quiet, but different");
-            assert_eq!(state(a), state(b), "quiet, but the contexts differ");
+            assert_eq!(save(a), save(b), "quiet, but the contexts differ");
             return total;
         }
         total += sent;

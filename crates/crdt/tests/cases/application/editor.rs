@@ -10,7 +10,6 @@ mod shortcuts;
 mod undo;
 mod views;
 
-use crdt::document::Format;
 use crdt::view::View as _;
 use crdt::{Counter, Crdt, Document, Edit, Float, List, ObjectId, OneOf, Optional, OrMap};
 use crdt::{RecordList, RecordMap, Register, Text};
@@ -58,9 +57,7 @@ struct Book {
 type Doc = Document<Book>;
 
 fn empty() -> Doc {
-    Doc::with_id(ObjectId(7))
-        .unwrap()
-        .with_format(Format::Compact)
+    Doc::with_id(ObjectId(7)).unwrap()
 }
 
 /// Returns `N` copies of a document with the given view.

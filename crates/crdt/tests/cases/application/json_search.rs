@@ -1,7 +1,7 @@
 //! Finding events in wide and in deep JSON documents.
 
 use crdt::causal::{CausalContext, DotStore as _};
-use crdt::document::{DocumentError, Format};
+use crdt::document::DocumentError;
 use crdt::lattice::Difference as _;
 use crdt::laws::Choices;
 use crdt::{CausalReplica, Document, Json, Lattice as _};
@@ -13,8 +13,7 @@ fn wide(value: &Value) -> Value {
 }
 
 fn with(pointer: &str, number: u8) -> Document<Json> {
-    let mut document =
-        Document::<Json>::new_with_random(ObjectId(1), 7).with_format(Format::Compact);
+    let mut document = Document::<Json>::new_with_random(ObjectId(1), 7);
     document
         .change(|json| json.set(pointer, &number.into()))
         .unwrap();

@@ -11,7 +11,6 @@ mod views;
 
 use crdt::causal::DotStore as _;
 use crdt::counter::GCounter;
-use crdt::document::Format;
 use crdt::encoding::EnvelopeError;
 use crdt::laws::Sample;
 use crdt::sequence::Unit;
@@ -82,8 +81,7 @@ fn copies<T, const N: usize>() -> [Document<T>; N]
 where
     T: Crdt + crdt::encoding::Shape + Serialize + DeserializeOwned,
 {
-    let document = || Document::<T>::with_id(ObjectId(7)).unwrap();
-    [(); N].map(|()| document().with_format(Format::Compact))
+    [(); N].map(|()| Document::<T>::with_id(ObjectId(7)).unwrap())
 }
 
 fn send(from: &Doc, to: &mut Doc) {

@@ -9,7 +9,6 @@ mod quill;
 mod scenarios;
 mod undo;
 
-use crdt::document::Format;
 use crdt::sequence::{Expand, Unit};
 use crdt::view::{Action, Observer, View as _};
 use crdt::{CausalReplica, Document, ObjectId, ReplicaId, RichText};
@@ -21,7 +20,7 @@ type Doc = Document<RichText>;
 fn copies(content: impl Into<Value>) -> [Doc; 2] {
     let content = content.into();
     [1, 2].map(|id| {
-        let mut doc = Doc::new_with_random(ObjectId(1), id).with_format(Format::Compact);
+        let mut doc = Doc::new_with_random(ObjectId(1), id);
         doc.fill_template(&content).unwrap();
         doc
     })

@@ -8,7 +8,6 @@ mod undo;
 mod views;
 
 use crdt::causal::Dot;
-use crdt::document::Format;
 use crdt::view::View as _;
 use crdt::{CausalReplica, Document, Edit, ObjectId, ReplicaId, Text, Tree};
 
@@ -22,7 +21,7 @@ fn replica(id: u64) -> CausalReplica<Names> {
 
 /// Returns `N` copies, by ascending replica ID, of a tree of letters such as `F(X Y) G`.
 fn copies<const N: usize>(outline: &str) -> [Doc; N] {
-    let mut first = Doc::new_with_random(ObjectId(1), 9).with_format(Format::Compact);
+    let mut first = Doc::new_with_random(ObjectId(1), 9);
     let mut parent = None;
     let mut last = None;
     for letter in outline.chars().filter(|it| *it != ' ') {

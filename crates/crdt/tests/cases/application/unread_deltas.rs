@@ -1,7 +1,7 @@
 //! A document that builds no deltas behaves like one that does.
 
 use crdt::causal::{Dot, DotSet, DotStore as _};
-use crdt::document::{Format, SavePoint};
+use crdt::document::SavePoint;
 use crdt::laws::{Choices, Generate as _};
 use crdt::sequence::Unit;
 use crdt::view::Observer;
@@ -12,11 +12,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::samples::sample;
 
 fn empty() -> Document<Json> {
-    Document::<Json>::new_with_random(ObjectId(1), 7).with_format(Format::Compact)
+    Document::<Json>::new_with_random(ObjectId(1), 7)
 }
 
-fn sets(format: Format) -> Document<OrMap<u8, DotSet>> {
-    Document::<OrMap<u8, DotSet>>::new_with_random(ObjectId(1), 7).with_format(format)
+fn sets() -> Document<OrMap<u8, DotSet>> {
+    Document::<OrMap<u8, DotSet>>::new_with_random(ObjectId(1), 7)
 }
 
 #[test]
@@ -56,12 +56,13 @@ fn change_without_a_reader_allocates_less() {
         allocation_counter::measure(change).count_total
     };
     let [_, alone] = [(); 2].map(|()| count(&mut document));
-    assert!(alone < count(&mut document.with_format(Format::Compatible)));
+    let _observer = Observer::new(&document, Unit::Char);
+    assert!(alone < count(&mut document));
 }
 
 #[test]
 fn mutator_that_wraps_ours_reads_its_events_in_the_delta() {
-    sets(Format::Compact).change(|map| {
+    sets().change(|map| {
         map.update(1, |set| {
             let (store, delta, events) = set.parts();
             Edit::new(store, delta, events).replace();
@@ -71,17 +72,8 @@ fn mutator_that_wraps_ours_reads_its_events_in_the_delta() {
 }
 
 #[test]
-fn compatible_document_exposes_the_whole_delta() {
-    sets(Format::Compatible).change(|map| {
-        map.update(1, |set| set.replace());
-        let (store, delta, _) = map.parts();
-        assert_eq!(store, delta);
-    });
-}
-
-#[test]
 fn dot_that_was_not_generated_panics_without_a_reader_too() {
-    let mut document = sets(Format::Compact);
+    let mut document = sets();
     let invent = |set: &mut Edit<'_, DotSet>| {
         let (store, delta, _) = set.parts();
         *store = DotSet::from_iter([Dot::new(ReplicaId(9), 1)]);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
 use std::net::IpAddr;
 
-use crdt::document::Format;
 use crdt::encoding::{Cbor, EnvelopeError, Shape, decode, encode};
 use crdt::lattice::Max;
 use crdt::{AddWinsSet, Crdt, Document, Float, GSet, MvCell, Register};
@@ -428,17 +427,16 @@ fn untagged_float_differs_from_a_string() {
 
 #[test]
 fn documents_of_both_formats_give_the_error_of_an_envelope() {
-    for format in [Format::Compatible, Format::Compact] {
-        let save = |text: &str| {
-            let mut document = Document::<Register<Wrapper<Loose>>>::new()?.with_format(format);
-            document.change(|register| register.set(Wrapper(Loose::Text(text.into()))));
-            document.save()
-        };
-        let error = |text: &str| {
-            read_as::<Wrapper<Status>>(&Wrapper(Loose::Text(text.into()))).unwrap_err()
-        };
-        assert_eq!(save("::1"), Err(error("::1").into()));
-        let opened = Document::<Register<Wrapper<Status>>>::open(&save("Blocked").unwrap());
+    let document = |text: &str| {
+        let mut document = Document::<Register<Wrapper<Loose>>>::new().unwrap();
+        document.change(|register| register.set(Wrapper(Loose::Text(text.into()))));
+        document
+    };
+    let error =
+        |text: &str| read_as::<Wrapper<Status>>(&Wrapper(Loose::Text(text.into()))).unwrap_err();
+    assert_eq!(document("::1").save(), Err(error("::1").into()));
+    for file in crate::compatible::both_files(&document("Blocked")) {
+        let opened = Document::<Register<Wrapper<Status>>>::open(&file);
         assert_eq!(opened.unwrap_err(), error("Blocked").into());
     }
 }

@@ -2,8 +2,8 @@
 
 use allocation_counter::measure;
 use crdt::causal::Digest;
+use crdt::document::DocumentError;
 use crdt::document::cluster::internal::{Syncable as _, default_memory_limit};
-use crdt::document::{DocumentError, Format};
 use crdt::{Document, Edit, ReplicaId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -219,17 +219,15 @@ fn crafted_documents_take_at_most_four_times_their_estimate() {
 fn opening_holds_at_most_four_times_any_limit_in_both_formats() {
     let growth: usize = sample(8, 2);
     for (name, fill) in ORDINARY.iter().chain(CRAFTED) {
-        let mut document = book(fill);
-        for format in [Format::Compact, Format::Compatible] {
-            document = document.with_format(format);
-            let file = document.save().unwrap();
+        for file in crate::compatible::both_files(&book(fill)) {
             let mut result = Ok(());
             for limit in std::iter::successors(Some(4_usize << 10), |limit| Some(growth * limit)) {
                 let open = || Document::<Book>::open_with_memory_limit(&file, limit).map(drop);
                 let peak = measure(|| result = open()).bytes_max as usize;
                 assert!(
                     peak <= PEAK_FACTOR * limit,
-                    "{name}, {format:?}: {peak} for {limit}"
+                    "{name}, envelope {}: {peak} for {limit}",
+                    file[4]
                 );
                 match result {
                     Err(DocumentError::OverMemoryLimit { .. }) => {}

@@ -1,7 +1,7 @@
 //! `open`, `merge` and `receive` with a memory limit.
 
 use crdt::Document;
-use crdt::document::{DocumentError, Format, SavePoint};
+use crdt::document::{DocumentError, SavePoint};
 
 use super::{Book, BookEdit as _, book, embed_objects, empty};
 
@@ -13,9 +13,7 @@ fn is_over_limit<T>(result: &Result<T, DocumentError>) -> bool {
 
 #[test]
 fn file_beyond_the_limit_is_refused_and_changes_nothing() {
-    for format in [Format::Compact, Format::Compatible] {
-        let large = book(|it| embed_objects(it, 1_000)).with_format(format);
-        let file = large.save().unwrap();
+    for file in crate::compatible::both_files(&book(|it| embed_objects(it, 1_000))) {
         assert!(is_over_limit(&Document::<Book>::open_with_memory_limit(
             &file, LIMIT
         )));
@@ -75,34 +73,28 @@ fn sync(limited: &mut Document<Book>, peer: &mut Document<Book>) -> Result<(), D
 
 #[test]
 fn message_beyond_the_limit_is_refused_while_own_changes_still_leave() {
-    for format in [Format::Compact, Format::Compatible] {
-        let mut limited = empty(1).with_format(format).with_memory_limit(LIMIT);
-        let mut peer = empty(2).with_format(format);
-        peer.change(|it| embed_objects(it, 1_000));
-        limited.change(|it| it.text().push_str("tea"));
-        assert!(is_over_limit(&sync(&mut limited, &mut peer)));
-        assert!(limited.rich.is_empty());
-        assert_eq!(peer.text.to_string(), "tea");
-        if format == Format::Compact {
-            let error = peer.sync_message("limited").unwrap_err();
-            assert!(matches!(error, DocumentError::RefusedByPeer { .. }));
-            assert!(error.to_string().contains("the limit is 100000"));
-        }
+    let mut limited = empty(1).with_memory_limit(LIMIT);
+    let mut peer = empty(2);
+    peer.change(|it| embed_objects(it, 1_000));
+    limited.change(|it| it.text().push_str("tea"));
+    assert!(is_over_limit(&sync(&mut limited, &mut peer)));
+    assert!(limited.rich.is_empty());
+    assert_eq!(peer.text.to_string(), "tea");
+    let error = peer.sync_message("limited").unwrap_err();
+    assert!(matches!(error, DocumentError::RefusedByPeer { .. }));
+    assert!(error.to_string().contains("the limit is 100000"));
 
-        peer.change(|it| it.rich().splice(.., "small")).unwrap();
-        let _ = sync(&mut limited, &mut peer);
-        assert_eq!(limited.save(), peer.save(), "{format:?}");
-    }
+    peer.change(|it| it.rich().splice(.., "small")).unwrap();
+    let _ = sync(&mut limited, &mut peer);
+    assert_eq!(limited.save(), peer.save());
 }
 
 #[test]
 fn digest_in_a_message_counts() {
-    for format in [Format::Compact, Format::Compatible] {
-        let mut peer = book(|it| (0..16_000).for_each(|n| it.numbers().add(n))).with_format(format);
-        // The limited handle has all values, and its own digest is too small to ask for sketches.
-        let limited = Document::<Book>::open(&peer.save().unwrap()).unwrap();
-        let mut limited = limited.with_memory_limit(LIMIT);
-        peer.change(|it| (0..8_000).for_each(|n| it.numbers().remove(&(2 * n))));
-        assert!(is_over_limit(&sync(&mut limited, &mut peer)), "{format:?}");
-    }
+    let mut peer = book(|it| (0..16_000).for_each(|n| it.numbers().add(n)));
+    // The limited handle has all values, and its own digest is too small to ask for sketches.
+    let limited = Document::<Book>::open(&peer.save().unwrap()).unwrap();
+    let mut limited = limited.with_memory_limit(LIMIT);
+    peer.change(|it| (0..8_000).for_each(|n| it.numbers().remove(&(2 * n))));
+    assert!(is_over_limit(&sync(&mut limited, &mut peer)));
 }

@@ -147,9 +147,7 @@ struct Records {
 #[test]
 fn removed_keys_and_hidden_edits_count_as_history() {
     let key = letters(100);
-    let mut a = Document::<Records>::new()
-        .unwrap()
-        .with_format(Format::Compact);
+    let mut a = Document::<Records>::new().unwrap();
     let node = a.change(|all| {
         all.json().set(&format!("/{key}"), &json!({})).unwrap();
         all.list().push(|_| {});

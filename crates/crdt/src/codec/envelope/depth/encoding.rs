@@ -128,7 +128,6 @@ macro_rules! contents {
             })+
 
             $($(fn skip_field(&mut self, $key: Name) -> Result<(), S::Error> {
-                self.depth.limit.has_skipped.set(true);
                 let mark = ciborium::tag::Required::<(), { tree::SKIPPED }>(());
                 if self.depth.limit.is_for_tree {
                     self.inner.serialize_field($key, &mark)

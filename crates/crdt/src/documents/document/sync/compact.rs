@@ -1,9 +1,13 @@
-//! The sync protocol of the compact format: one handle's side of the exchange with one peer.
+//! The peer protocol: one handle's side of the exchange with one peer.
 //!
 //! # Invariant
 //!
-//! As in the [compatible protocol](super::compat), **joining a packet equals joining its
-//! sender's whole state,** so no state has a causal gap. There are two kinds of *payload*.
+//! A *handle* is one `Document` value. It has a unique replica ID, and its state only grows. Any
+//! lower bound on the state of a handle, such as an acknowledgement or a digest, therefore stays
+//! true forever.
+//!
+//! **Joining a packet equals joining its sender's whole state,** so no state has a causal gap.
+//! There are two kinds of *payload*.
 //!
 //! - A *delta* comes from the log, and only the addressed handle joins it. It starts at a version
 //!   that this handle is known to include, or names the version that must arrive first.
@@ -75,7 +79,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::packet::{Chain, Content, Hash, Header, Packet, Refusal, Route, hash_of};
-use super::scattered;
 use crate::causal::{Causal, CausalContext, CausalReplica, Digest, DotStore, ReplicaId};
 use crate::codec::Shape;
 use crate::codec::compact::printable;
@@ -83,6 +86,7 @@ use crate::document::DocumentError::{self, RefusedByPeer};
 use crate::document::log::Log;
 use crate::document::sketch::Sketch;
 use crate::lattice::Lattice as _;
+use crate::traits::Choices;
 
 /// The bounds of the back-off, in calls. The first is the reordering that costs no large resend.
 const MIN_BACKOFF: usize = 4;
@@ -111,8 +115,8 @@ pub(super) struct CompactLink {
     fruitless: usize,
     /// The highest echo, or else the last probe before the link existed.
     their_echo: u64,
-    /// The number of packets sent since one arrived.
-    pub(super) unanswered: u64,
+    /// Whether a packet was sent since one arrived.
+    is_unanswered: bool,
     our_fingerprint: Option<Fingerprint>,
     sketch_level: u32,
 }
@@ -204,7 +208,7 @@ impl CompactLink {
     }
 
     /// Returns whether each direction is settled or refused.
-    pub(super) fn is_quiet(&self, version: u64) -> bool {
+    fn is_quiet(&self, version: u64) -> bool {
         let remote = &self.remote;
         let is_delivered = remote.our_included == Some(version)
             && (remote.is_confirmed || remote.our_acknowledged == Some(version));
@@ -289,6 +293,7 @@ impl CompactLink {
             self.remote.owed.hello = false;
         }
         self.pause = self.pause.saturating_sub(1);
+        self.is_unanswered = true;
         *probes += u64::from(is_probe);
         Ok(Some(bytes))
     }
@@ -319,7 +324,7 @@ impl CompactLink {
                 .is_ok_and(|it| it.hash == hash)
         };
         let is_equal = packet.hash.is_some_and(is_own);
-        let has_sent = mem::take(&mut self.unanswered) > 0;
+        let has_sent = mem::take(&mut self.is_unanswered);
         let hellos_crossed = has_sent && self.remote.id.is_none() && route.to.is_none();
         if is_new {
             self.restart(route.from, probes);
@@ -572,4 +577,10 @@ impl Remote {
             self.our_refusal = None;
         }
     }
+}
+
+/// Returns a delay for a repetition, in calls, that falls into step with no periodic loss. The
+/// delay is below `attempt` and below 64, so a link outlasts any loss with a shorter period.
+fn scattered(attempt: usize) -> usize {
+    Choices::new(attempt as u64).pick(attempt.min(64))
 }

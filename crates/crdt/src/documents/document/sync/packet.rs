@@ -1,4 +1,4 @@
-//! The messages of the [compact protocol](super::compact). Their bytes are frozen.
+//! The messages of the [peer protocol](super::compact). Their bytes are frozen.
 //!
 //! A *framed* packet is a [frame] with a [`Hello`], a [`Header`] and possibly a delta. The parts
 //! share their tables but are encoded one by one, so the header of a refused delta is readable.
@@ -23,6 +23,7 @@
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::marker::PhantomData;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -30,10 +31,10 @@ use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::checksum::checksum;
 use crate::codec::compact::{self, Tables};
-use crate::codec::envelope::DOCUMENT_MESSAGE;
-use crate::codec::{EnvelopeError, Shape};
+use crate::codec::envelope::{DOCUMENT_MESSAGE, decode_with};
+use crate::codec::{EnvelopeError, Enveloped, Shape};
 use crate::document::error::{refused, unreadable, unwritable};
-use crate::document::format::{check_size, unframe};
+use crate::document::format::{MAX_DOCUMENT_BYTES, check_size, unframe};
 use crate::document::sketch::Sketch;
 use crate::document::{DocumentError, frame};
 
@@ -66,8 +67,7 @@ pub(super) struct Header {
     /// The sender's version. A bare acknowledgement has 0, which is shorter.
     pub(super) version: u64,
     pub(super) content: Content,
-    /// In a framed packet, which is never chained, this asks for sketches. Version 0.1.2 ignores it
-    /// there.
+    /// In a framed packet, which is never chained, this asks for sketches.
     pub(super) is_chained: bool,
     pub(super) refusal: Option<Refusal>,
 }
@@ -113,6 +113,17 @@ pub(super) struct Body<'a> {
     rest: &'a [u8],
     pub(super) tables: Tables,
     pub(super) budget: Budget,
+}
+
+/// Identifies the envelope of a message in the compatible format, which a handle refuses.
+struct CompatibleMessage<T>(PhantomData<T>);
+
+impl<T: Shape> Shape for CompatibleMessage<T> {
+    const SHAPE: u32 = Causal::<T>::SHAPE;
+}
+
+impl<T: Shape> Enveloped for CompatibleMessage<T> {
+    const KIND: u16 = DOCUMENT_MESSAGE;
 }
 
 impl Packet {
@@ -178,6 +189,11 @@ impl Packet {
     ) -> Result<Option<(Self, Body<'a>)>> {
         check_size(bytes)?;
         let Some((stated, rest)) = split_short(bytes) else {
+            if !bytes.starts_with(frame::START) {
+                // The envelope's checks tell a compatible message from damage and from other data.
+                let refuse = |_: &[u8]| Err(DocumentError::NeedsCompactFormat);
+                decode_with::<CompatibleMessage<T>, _>(bytes, MAX_DOCUMENT_BYTES, refuse)?;
+            }
             let payload = unframe(bytes, DOCUMENT_MESSAGE, Causal::<T>::SHAPE)?;
             let mut body = Body::new(payload, Tables::new(usize::MAX), budget);
             let (route, hash): Hello = body.take()?;
@@ -243,7 +259,7 @@ impl<'a> Body<'a> {
 }
 
 /// Returns the second checksum and the parts of an intact short packet.
-pub(super) fn split_short(bytes: &[u8]) -> Option<(&[u8; 4], &[u8])> {
+fn split_short(bytes: &[u8]) -> Option<(&[u8; 4], &[u8])> {
     let (first, rest) = bytes.split_first_chunk::<2>()?;
     let is_intact = !first[0].is_ascii() && *first == tag(rest);
     rest.split_first_chunk().filter(|_| is_intact)

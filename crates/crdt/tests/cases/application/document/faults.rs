@@ -14,8 +14,8 @@ const B: ReplicaId = ReplicaId(2);
 
 #[test]
 fn l3_changes_after_a_restart_reach_the_peer() {
-    let mut a = device(0);
-    let mut b = device(1);
+    let mut a = empty();
+    let mut b = empty();
     for key in ["1", "2", "3"] {
         add(&mut a, key, "x");
         sync(&mut a, &mut b);
@@ -78,8 +78,7 @@ fn l4_comparing_low_level_replicas_reveals_a_reused_id() {
 #[test]
 fn l4_repeated_random_number_is_refused_where_it_shows() {
     let reused = DocumentError::ReplicaIdReused { replica: A };
-    let [mut first, mut second] =
-        [(); 2].map(|()| Doc::new_with_random(ID, A.0).with_format(FORMATS[0]));
+    let [mut first, mut second] = [(); 2].map(|()| Doc::new_with_random(ID, A.0));
     add(&mut first, "old", "x");
     let file = save(&first);
     assert_eq!(
@@ -91,23 +90,19 @@ fn l4_repeated_random_number_is_refused_where_it_shows() {
     assert_eq!(open(&file).merge(&save(&second)), Err(reused.clone()));
 
     // The peer acknowledges a version that the handle with the repeated number never had.
-    let mut peer = device(1);
+    let mut peer = empty();
     sync(&mut first, &mut peer);
     add(&mut peer, "more", "x");
-    let mut third = Doc::new_with_random(ID, A.0).with_format(FORMATS[0]);
-    if IS_COMPACT {
-        deliver(&mut peer, &message(&mut third));
-    }
+    let mut third = Doc::new_with_random(ID, A.0);
+    deliver(&mut peer, &message(&mut third));
     assert_eq!(third.receive("peer", &message(&mut peer)), Err(reused));
     assert!(third.is_empty());
 }
 
 #[test]
 fn l5_removal_in_another_document_is_refused() {
-    let [mut mine, mut other] =
-        [1, 2].map(|id| Doc::new_with_random(ObjectId(id), A.0).with_format(FORMATS[0]));
-    let [mut my_peer, mut other_peer] =
-        [1, 2].map(|id| Doc::new_with_random(ObjectId(id), B.0).with_format(FORMATS[1]));
+    let [mut mine, mut other] = [1, 2].map(|id| Doc::new_with_random(ObjectId(id), A.0));
+    let [mut my_peer, mut other_peer] = [1, 2].map(|id| Doc::new_with_random(ObjectId(id), B.0));
     for (doc, peer) in [(&mut mine, &mut my_peer), (&mut other, &mut other_peer)] {
         add(doc, "key", "x");
         sync(doc, peer);
@@ -116,12 +111,10 @@ fn l5_removal_in_another_document_is_refused() {
     let expected = ObjectId(1);
     let found = ObjectId(2);
     let wrong = Err(DocumentError::WrongDocument { expected, found });
-    if IS_COMPACT {
-        // Only a message that opens a link names its document.
-        assert!(deliver(&mut my_peer, &message(&mut other)).is_empty());
-        sync(&mut mine, &mut my_peer);
-        other.forget_peer("peer");
-    }
+    // Only a message that opens a link names its document.
+    assert!(deliver(&mut my_peer, &message(&mut other)).is_empty());
+    sync(&mut mine, &mut my_peer);
+    other.forget_peer("peer");
     assert_eq!(my_peer.receive("peer", &message(&mut other)), wrong);
     assert_eq!(my_peer.merge(&save(&other)), wrong);
     assert_eq!(keys(&my_peer), ["key"]);

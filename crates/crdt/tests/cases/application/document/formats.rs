@@ -5,6 +5,7 @@ use crdt::document::{DocumentError, MAX_DOCUMENT_BYTES};
 use crdt::encoding::EnvelopeError;
 
 use super::*;
+use crate::compatible;
 
 pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -17,25 +18,31 @@ fn envelope_error<T: std::fmt::Debug>(result: Result<T, DocumentError>) -> Envel
     }
 }
 
-/// These bytes are in files and on the wire. They must never change.
+fn unhex(text: &str) -> Vec<u8> {
+    let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+    (0..text.len()).step_by(2).map(byte).collect()
+}
+
+/// These bytes are in files. They must always open.
 #[test]
-fn file_and_messages_have_frozen_bytes() {
-    let [mut a, mut b] = [1, 2].map(|random| Doc::new_with_random(ID, random));
-    add(&mut a, "k", "x");
-    let mut written = vec![hex(&save(&a))];
-    for _ in 0..3 {
-        let bytes = message(&mut a);
-        deliver(&mut b, &bytes);
-        written.push(hex(&bytes));
-        (a, b) = (b, a);
-    }
-    let frozen = [
-        "43524454036000f5d9f4ce0701016b0101010101780101010000adbbd271",
-        "43524454036100f5d9f4ce0701000100010000b1ede791",
-        "43524454036100f5d9f4ce0702010100000101000000ee85af5c",
-        "43524454036100f5d9f4ce0701010201000101010101000001010100000101016b01010101017801010100002b4db2fe",
-    ];
-    assert_eq!(written, frozen);
+fn compatible_file_with_frozen_bytes_opens() {
+    let frozen = "43524454036000f5d9f4ce0701016b0101010101780101010000adbbd271";
+    let mut doc = Doc::new_with_random(ID, 1);
+    add(&mut doc, "k", "x");
+    assert_eq!(save(&open(&unhex(frozen))), save(&doc));
+    assert_eq!(hex(&compatible::save(&doc)), frozen);
+}
+
+#[test]
+fn compatible_message_is_refused_with_the_remedy_and_changes_nothing() {
+    let message = "43524454036100f5d9f4ce0701010201000101010101000001010100000101016b\
+        01010101017801010100002b4db2fe";
+    let mut doc = Doc::new_with_random(ID, 2);
+    let before = format!("{doc:?}");
+    let error = doc.receive("peer", &unhex(message)).unwrap_err();
+    assert_eq!(error, DocumentError::NeedsCompactFormat);
+    assert!(error.to_string().contains("upgrade the peer"), "{error}");
+    assert_eq!(format!("{doc:?}"), before);
 }
 
 #[test]
@@ -56,7 +63,7 @@ fn every_truncation_and_bit_flip_is_refused_and_changes_nothing() {
     for bytes in damaged(message(&mut a)) {
         envelope_error(b.receive("peer", &bytes));
     }
-    for bytes in damaged(save(&a)) {
+    for bytes in compatible::both_files(&a).into_iter().flat_map(damaged) {
         envelope_error(b.merge(&bytes));
         envelope_error(Doc::open(&bytes));
     }

@@ -1,18 +1,10 @@
-//! The costs of the compact sync protocol, its bytes, and the choice between the protocols.
+//! The costs of the sync protocol, and its bytes.
 
 use crdt::document::DocumentError;
 
 use super::simulation::Random;
 use super::*;
 use crate::samples::sample;
-
-fn compact() -> Doc {
-    empty().with_format(Format::Compact)
-}
-
-pub(super) fn is_compatible(message: &[u8]) -> bool {
-    message.starts_with(b"CRDT\x03")
-}
 
 /// Returns the response of a server that keeps only `file`.
 fn serve(file: &mut Vec<u8>, request: &[u8]) -> Vec<u8> {
@@ -48,7 +40,7 @@ fn run(docs: &mut [Doc; 2], mut act: impl FnMut(usize, &mut [Doc; 2]) -> usize) 
             network.extend(poll(doc, "peer").map(|bytes| (arrival, 1 - from, bytes)));
         }
         if network.is_empty() {
-            assert_eq!(state(&docs[0]), state(&docs[1]));
+            assert_eq!(save(&docs[0]), save(&docs[1]));
             return total;
         }
         for (_, to, bytes) in network.extract_if(.., |(arrival, ..)| *arrival <= tick + 1) {
@@ -61,8 +53,8 @@ fn run(docs: &mut [Doc; 2], mut act: impl FnMut(usize, &mut [Doc; 2]) -> usize) 
 
 #[test]
 fn stateless_server_gets_each_later_edit_in_one_request() {
-    let mut client = compact();
-    let mut file = save(&compact());
+    let mut client = empty();
+    let mut file = save(&empty());
     add(&mut client, "large", &"x".repeat(10_000));
     assert_eq!(call(&mut client, &mut file).0, 2);
     for round in 0..10 {
@@ -80,8 +72,8 @@ fn stateless_server_gets_each_later_edit_in_one_request() {
 
 #[test]
 fn clients_of_a_stateless_server_get_each_others_edits_and_restore_its_file() {
-    let mut clients = [(); 3].map(|()| compact());
-    let mut file = save(&compact());
+    let mut clients = [(); 3].map(|()| empty());
+    let mut file = save(&empty());
     for round in 0..12 {
         let client = &mut clients[round % 3];
         add(client, &round.to_string(), &"x".repeat(1_000));
@@ -89,7 +81,7 @@ fn clients_of_a_stateless_server_get_each_others_edits_and_restore_its_file() {
         assert!(matches!(cost, (..=3, ..4_000)), "{cost:?}");
         assert_eq!(client.len(), round + 1);
     }
-    file = save(&compact());
+    file = save(&empty());
     for client in clients.iter_mut().rev() {
         remove(client, "0");
         call(client, &mut file);
@@ -100,8 +92,8 @@ fn clients_of_a_stateless_server_get_each_others_edits_and_restore_its_file() {
 #[test]
 fn stale_digest_of_a_stateless_server_repeats_no_upload() {
     for event in ["none", "forget", "restart"] {
-        let mut client = compact();
-        let mut file = save(&compact());
+        let mut client = empty();
+        let mut file = save(&empty());
         add(&mut client, "large", &"x".repeat(100_000));
         (0..9).for_each(|_| drop(message(&mut client)));
         let stale = serve(&mut file, &message(&mut client));
@@ -122,9 +114,9 @@ fn stale_digest_of_a_stateless_server_repeats_no_upload() {
 #[test]
 fn duplicate_acknowledgement_does_not_end_a_poll() {
     for is_answered in [true, false] {
-        let mut client = compact();
-        let mut other = compact();
-        let mut file = save(&compact());
+        let mut client = empty();
+        let mut other = empty();
+        let mut file = save(&empty());
         let acknowledgement = serve(&mut file, &message(&mut client));
         deliver(&mut client, &acknowledgement);
         add(&mut other, "news", "x");
@@ -142,9 +134,9 @@ fn duplicate_acknowledgement_does_not_end_a_poll() {
 
 #[test]
 fn forgotten_link_costs_one_digest_each_way_while_both_devices_type() {
-    let mut all = compact();
+    let mut all = empty();
     for _ in 0..40 {
-        let mut writer = compact();
+        let mut writer = empty();
         add(&mut writer, "key", "x");
         remove(&mut writer, "key");
         all.merge(&save(&writer)).expect("the file is intact");
@@ -173,34 +165,9 @@ fn forgotten_link_costs_one_digest_each_way_while_both_devices_type() {
 }
 
 #[test]
-fn deep_json_ends_the_fallback_of_two_compact_handles() -> Result<(), Box<dyn std::error::Error>> {
-    for format in [Format::Compact, Format::Compatible] {
-        let mut a = Document::<crdt::Json>::with_id(ID)?.with_format(Format::Compact);
-        let mut b = Document::<crdt::Json>::with_id(ID)?;
-        a.receive("b", &b.sync_message("a")?.ok_or("quiet")?)?;
-        b = Document::<crdt::Json>::open(&b.save()?)?.with_format(format);
-        let _lost = b.sync_message("a")?;
-        structs::sync(&mut a, &mut b)?;
-        let deep = (0..30).fold(
-            serde_json::json!(1),
-            |inner, _| serde_json::json!({ "k": inner }),
-        );
-        a.change(|json| json.set("", &deep))?;
-        b.change(|json| json.set("", &serde_json::json!({ "b": 1 })))?;
-        a.receive("b", &b.sync_message("a")?.ok_or("quiet")?)?;
-        let result = structs::sync(&mut a, &mut b);
-        match format {
-            Format::Compact => assert_eq!((result.err(), a.save()?), (None, b.save()?)),
-            _ => assert_eq!(result, Err(DocumentError::NeedsCompactFormat)),
-        }
-    }
-    Ok(())
-}
-
-#[test]
 fn first_sync_over_a_slow_channel_sends_the_data_once() {
     for (jitter, edits) in [(1, 0), (1, 50), (4, 0), (4, 50)] {
-        let mut docs = [compact(), compact()];
+        let mut docs = [empty(), empty()];
         let mut random = Random(1);
         add(&mut docs[0], "large", &"x".repeat(1_000_000));
         let total = run(&mut docs, |tick, docs| {
@@ -216,7 +183,7 @@ fn first_sync_over_a_slow_channel_sends_the_data_once() {
 #[test]
 fn stream_of_changes_is_sent_once_and_survives_reordering() {
     for (jitter, limit) in [(1, 220_000), (8, 500_000)] {
-        let mut docs = [compact(), compact()];
+        let mut docs = [empty(), empty()];
         let mut random = Random(1);
         run(&mut docs, |_, _| 1);
         let total = run(&mut docs, |tick, [a, b]| {
@@ -232,9 +199,9 @@ fn stream_of_changes_is_sent_once_and_survives_reordering() {
 
 #[test]
 fn equal_copies_with_many_writers_reconnect_with_hashes() {
-    let mut all = compact();
+    let mut all = empty();
     for _ in 0..sample(300, 10_000) {
-        let mut writer = compact();
+        let mut writer = empty();
         add(&mut writer, "key", "x");
         remove(&mut writer, "key");
         all.merge(&save(&writer)).expect("the file is intact");
@@ -249,9 +216,8 @@ fn equal_copies_with_many_writers_reconnect_with_hashes() {
 
 /// Syncs two edits between handles with fixed IDs, for at most `count` messages. Returns the
 /// messages, and the handle that receives next.
-fn transcript(formats: [Format; 2], count: usize) -> (Vec<Vec<u8>>, Doc) {
-    let [mut a, mut b] =
-        [0, 1].map(|at| Doc::new_with_random(ID, u64::MAX - at as u64).with_format(formats[at]));
+fn transcript(count: usize) -> (Vec<Vec<u8>>, Doc) {
+    let [mut a, mut b] = [0, 1].map(|at| Doc::new_with_random(ID, u64::MAX - at));
     add(&mut a, "k", "x");
     let mut messages = Vec::new();
     for _ in 0..count {
@@ -266,59 +232,10 @@ fn transcript(formats: [Format; 2], count: usize) -> (Vec<Vec<u8>>, Doc) {
     (messages, b)
 }
 
-#[test]
-fn compact_handle_answers_a_compatible_peer_byte_for_byte_but_for_a_padded_version() {
-    let [mixed, mut plain] = [Format::Compact, Format::Compatible]
-        .map(|second| transcript([Format::Compatible, second], 12).0);
-    for answer in plain.iter_mut().skip(1).step_by(2) {
-        answer.splice(33..34, [answer[33] | 0x80, 0]);
-        answer.truncate(answer.len() - 4);
-        answer.extend(crc32fast::hash(&answer[5..]).to_le_bytes());
-    }
-    assert_eq!(mixed, plain);
-}
-
-#[test]
-fn link_follows_the_format_of_the_peer() {
-    for (restarts, delay) in [(true, 1), (true, 20), (false, 1), (false, 20)] {
-        let [mut a, mut b] = [compact(), empty()];
-        for format in [Format::Compatible, Format::Compact].repeat(2) {
-            b = if restarts { open(&save(&b)) } else { b }.with_format(format);
-            add(&mut a, "key", "x");
-            deliver(&mut b, &message(&mut a));
-            let mut docs = [a, b];
-            run(&mut docs, |_, _| delay);
-            [a, b] = docs;
-            add(&mut a, "key", "y");
-            let expected = format == Format::Compatible;
-            assert_eq!(is_compatible(&message(&mut a)), expected);
-        }
-    }
-    let [mut a, mut b] = [compact(), compact()];
-    sync(&mut a, &mut b);
-    add(&mut b, "key", "x");
-    run(&mut [a, b.with_format(Format::Compatible)], |_, _| 1);
-}
-
-#[test]
-fn quiet_program_without_the_compact_format_hears_from_an_upgraded_peer() {
-    let (a, mut old) = pair();
-    let mut a = open(&save(&a)).with_format(Format::Compact);
-    add(&mut a, "new", "x");
-    let readable = (0..16)
-        .map(|_| message(&mut a))
-        .find(|bytes| is_compatible(bytes));
-    deliver(&mut old, &readable.expect("an invitation"));
-    deliver(&mut a, &message(&mut old));
-    let reply = message(&mut a);
-    assert!(is_compatible(&reply));
-    assert_eq!(deliver(&mut old, &reply), ["/new"]);
-}
-
 /// These bytes are on the wire. They must never change.
 #[test]
 fn packets_have_frozen_bytes() {
-    let (messages, _) = transcript([Format::Compact; 2], 7);
+    let (messages, _) = transcript(7);
     let written: Vec<_> = messages.iter().map(|bytes| formats::hex(bytes)).collect();
     let frozen = [
         "4352445404611e000000f5d9f4ce5e3e996a1effffffffffffffff003d82fa269eddd14703344a852ec6260102200000253ece55",
@@ -334,8 +251,8 @@ fn packets_have_frozen_bytes() {
 
 #[test]
 fn damaged_packet_is_refused_and_changes_nothing() {
-    for (index, bytes) in transcript([Format::Compact; 2], 7).0.iter().enumerate() {
-        for mut doc in [transcript([Format::Compact; 2], index).1, compact()] {
+    for (index, bytes) in transcript(7).0.iter().enumerate() {
+        for mut doc in [transcript(index).1, empty()] {
             let before = format!("{doc:?}");
             for bit in 0..8 * bytes.len() {
                 let mut flipped = bytes.clone();
@@ -353,7 +270,7 @@ fn damaged_packet_is_refused_and_changes_nothing() {
 #[test]
 fn forged_packet_causes_no_panic_and_leaves_a_file_that_opens() {
     let checked = |bytes: &[u8]| [bytes, &crc32fast::hash(bytes).to_le_bytes()].concat();
-    let (messages, _) = transcript([Format::Compact; 2], 3);
+    let (messages, _) = transcript(3);
     let mut random = Random(1);
     let mut accepted = 0;
     for round in 0..900 {
@@ -369,7 +286,7 @@ fn forged_packet_causes_no_panic_and_leaves_a_file_that_opens() {
         }
         let length = (payload.len() as u32).to_le_bytes();
         let header = [&original[..6], &length, &original[10..14]].concat();
-        let (_, mut doc) = transcript([Format::Compact; 2], round % 3);
+        let (_, mut doc) = transcript(round % 3);
         let before = save(&doc);
         match doc.receive("peer", &[checked(&header), checked(&payload)].concat()) {
             Ok(_) => accepted += 1,

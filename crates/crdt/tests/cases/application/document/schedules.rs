@@ -10,12 +10,10 @@ fn large_pair() -> (Doc, Doc) {
     (a, b)
 }
 
-/// Returns a message with all unconfirmed changes. A compact handle first needs a sign of loss.
+/// Returns a message with all unconfirmed changes. A handle first needs a sign of loss.
 fn resent(a: &mut Doc, b: &mut Doc) -> Vec<u8> {
-    if IS_COMPACT {
-        assert!(deliver(b, &message(a)).is_empty());
-        deliver(a, &message(b));
-    }
+    assert!(deliver(b, &message(a)).is_empty());
+    deliver(a, &message(b));
     message(a)
 }
 
@@ -35,14 +33,9 @@ fn lost_acknowledgement_is_repeated() {
     let (mut a, mut b) = pair();
     add(&mut a, "next", "x");
     deliver(&mut b, &message(&mut a));
-    if IS_COMPACT {
-        (a, b) = (b, a);
-    } else {
-        deliver(&mut a, &message(&mut b));
-    }
-    let _lost = message(&mut a);
-    assert_eq!(poll(&mut a, "peer"), None);
-    assert!(sync(&mut a, &mut b) > 0);
+    let _lost = message(&mut b);
+    assert_eq!(poll(&mut b, "peer"), None);
+    assert!(sync(&mut b, &mut a) > 0);
 }
 
 #[test]
@@ -64,7 +57,7 @@ fn reflected_message_acknowledges_nothing_even_after_a_restart() {
     add(&mut a, "next", "x");
     let own = message(&mut a);
     assert!(deliver(&mut a, &own).is_empty());
-    assert_eq!(message(&mut a) == own, !IS_COMPACT);
+    assert_ne!(message(&mut a), own);
     let mut a = open(&save(&a));
     assert!(deliver(&mut a, &own).is_empty());
     sync(&mut a, &mut b);
@@ -102,11 +95,9 @@ fn late_change_of_a_closed_handle_reaches_its_successor() {
     let (mut a, mut b) = pair();
     let backup = save(&b);
     add(&mut b, "unsaved", "x");
-    if IS_COMPACT {
-        // Only a message that names its sender is joined late, and a hello asks for one.
-        a.forget_peer("peer");
-        deliver(&mut b, &message(&mut a));
-    }
+    // Only a message that names its sender is joined late, and a hello asks for one.
+    a.forget_peer("peer");
+    deliver(&mut b, &message(&mut a));
     let late = message(&mut b);
     let mut b = open(&backup);
     sync(&mut a, &mut b);
@@ -133,15 +124,14 @@ fn late_acknowledgement_of_a_closed_handle_does_not_silence_its_successor() {
     let _lost_digest = message(&mut b);
     deliver(&mut a, &late);
     let _lost = message(&mut a);
-    assert!(IS_COMPACT || poll(&mut a, "peer").is_none());
     sync(&mut a, &mut b);
     assert_eq!(keys(&b), ["base", "next"]);
 }
 
 #[test]
 fn replayed_session_of_a_closed_handle_does_not_silence_the_link() {
-    let mut a = device(0);
-    let mut b = device(1);
+    let mut a = empty();
+    let mut b = empty();
     let mut session = vec![message(&mut b)];
     for _ in 0..4 {
         poll(&mut a, "peer").inspect(|bytes| drop(deliver(&mut b, bytes)));
@@ -149,7 +139,7 @@ fn replayed_session_of_a_closed_handle_does_not_silence_the_link() {
     }
     add(&mut b, "unsaved", "x");
     session.push(message(&mut b));
-    let mut b = device(1);
+    let mut b = empty();
     sync(&mut a, &mut b);
     a.forget_peer("peer");
     for bytes in &session {
@@ -162,7 +152,7 @@ fn replayed_session_of_a_closed_handle_does_not_silence_the_link() {
 
 #[test]
 fn middle_device_relays_adds_and_removals() {
-    let [mut a, mut b, mut c] = [0, 1, 2].map(device);
+    let [mut a, mut b, mut c] = [(); 3].map(|()| empty());
     let mut relay = |a: &mut Doc, c: &mut Doc| {
         sync_as(a, &mut b, ["a", "b"]);
         sync_as(&mut b, c, ["b", "c"]);
@@ -235,7 +225,7 @@ fn changes_arrive_under_every_short_period_of_loss() {
             let (a, b) = if is_connected {
                 pair()
             } else {
-                (device(0), device(1))
+                (empty(), empty())
             };
             let mut docs = [a, b];
             add(&mut docs[0], "new", &"x".repeat(bytes));
@@ -259,7 +249,7 @@ fn changes_arrive_under_every_short_period_of_loss() {
                 sent == before
             });
             assert!(is_quiet, "{losses:?}, {is_connected}, {bytes} bytes");
-            assert_eq!(state(&docs[0]), state(&docs[1]));
+            assert_eq!(save(&docs[0]), save(&docs[1]));
         }
     }
 }

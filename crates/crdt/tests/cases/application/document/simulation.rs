@@ -53,7 +53,7 @@ impl World {
         let mut random = Random(seed);
         let count = 2 + random.below(3);
         let docs: Vec<Doc> = (0..count)
-            .map(|at| Doc::new_with_random(ID, random.next()).with_format(FORMATS[at % 2]))
+            .map(|_| Doc::new_with_random(ID, random.next()))
             .collect();
         let edges = (0..count - random.below(2)).map(|at| (at, (at + 1) % count));
         Self {
@@ -64,7 +64,7 @@ impl World {
             docs,
             network: Vec::new(),
             effective_deliveries: 0,
-            server: (IS_COMPACT && seed % 3 == 2).then_some(1),
+            server: (seed % 3 == 2).then_some(1),
         }
     }
 
@@ -97,12 +97,12 @@ impl World {
         match self.random.below(100) {
             0..8 => add(&mut self.docs[at], &key, &tag),
             8..12 => remove(&mut self.docs[at], &key),
-            12..15 => self.files.push(save(&self.docs[at])),
+            12..14 => self.files.push(save(&self.docs[at])),
+            14 => self.files.push(crate::compatible::save(&self.docs[at])),
             15..17 => {
                 let file = &self.files[self.random.below(self.files.len())];
                 let reopened = Doc::open_with_random(file, self.random.next());
-                let format = FORMATS[self.files.len() % 2];
-                self.docs[at] = reopened.expect("the file is intact").with_format(format);
+                self.docs[at] = reopened.expect("the file is intact");
             }
             17 => self.docs[at].forget_peer(NAMES[peer]),
             18..20 if self.docs[at].contains_key(OLD) => self.thin_out(at),
@@ -175,7 +175,7 @@ impl World {
         for _ in 0..400 {
             let links = self.links.clone().into_iter();
             if links.filter(|&(from, to)| self.send(from, to)).count() == 0 {
-                let files: Vec<_> = self.docs.iter().map(state).collect();
+                let files: Vec<_> = self.docs.iter().map(save).collect();
                 if let Some(server) = self.server {
                     // A server cannot call, so its clients poll until that changes nothing.
                     self.network.clear();
@@ -218,8 +218,7 @@ fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
 
 #[test]
 fn devices_with_a_long_history_show_no_gap_and_agree_when_quiet() {
-    let full = if IS_COMPACT { 300 } else { 10 };
-    for seed in 0..sample(1, full) {
+    for seed in 0..sample(1, 300) {
         let mut world = World::new(seed);
         world.age();
         (0..150).for_each(|_| world.step());

@@ -2,7 +2,7 @@
 
 mod refusals;
 
-use crdt::document::{DocumentError, Format, Segment};
+use crdt::document::{DocumentError, Segment};
 use crdt::encoding::Shape;
 use crdt::{Counter, Crdt, Document, List, Register, Text};
 use serde::Serialize;
@@ -142,43 +142,35 @@ fn older_program_refuses_data_in_a_new_field_until_it_is_upgraded() -> Outcome {
 
 #[test]
 fn edits_of_an_older_program_arrive_while_it_refuses_a_new_field() -> Outcome {
-    use Format::{Compact, Compatible};
     use older::BoardEdit as _;
 
-    for formats in [
-        [Compatible; 2],
-        [Compact; 2],
-        [Compatible, Compact],
-        [Compact, Compatible],
-    ] {
-        let mut old = Document::<older::Board>::with_id(ID)?.with_format(formats[0]);
-        let mut new = Document::<Board>::with_id(ID)?.with_format(formats[1]);
-        new.change(|board| board.cards().push(|card| card.votes().add(1)));
-        for title in ["first", "second"] {
-            old.change(|board| board.title().set(title));
-            let file = old.save()?;
-            let mut refusals = 0;
-            for _ in 0..6 {
-                let message = new.sync_message("a");
-                assert_ne!(message, Ok(None));
-                match unless_refused(message).map_or(Ok(vec![]), |it| old.receive("b", &it)) {
-                    Err(DocumentError::UnknownField { field, .. }) if field == "cards" => {
-                        refusals += 1;
-                    }
-                    other => assert_eq!(other, Ok(vec![])),
+    let mut old = Document::<older::Board>::with_id(ID)?;
+    let mut new = Document::<Board>::with_id(ID)?;
+    new.change(|board| board.cards().push(|card| card.votes().add(1)));
+    for title in ["first", "second"] {
+        old.change(|board| board.title().set(title));
+        let file = old.save()?;
+        let mut refusals = 0;
+        for _ in 0..6 {
+            let message = new.sync_message("a");
+            assert_ne!(message, Ok(None));
+            match unless_refused(message).map_or(Ok(vec![]), |it| old.receive("b", &it)) {
+                Err(DocumentError::UnknownField { field, .. }) if field == "cards" => {
+                    refusals += 1;
                 }
-                if let Some(message) = old.sync_message("b")? {
-                    new.receive("a", &message)?;
-                }
+                other => assert_eq!(other, Ok(vec![])),
             }
-            assert_eq!(refusals > 0, title == "first" || formats != [Compact; 2]);
-            assert_eq!(old.save()?, file);
-            assert_eq!(new.title, old.title, "{formats:?}");
+            if let Some(message) = old.sync_message("b")? {
+                new.receive("a", &message)?;
+            }
         }
-        let mut upgraded = Document::<Board>::open(&old.save()?)?;
-        sync(&mut upgraded, &mut new)?;
-        assert_eq!((upgraded.cards.len(), &*upgraded), (1, &*new));
+        assert_eq!(refusals > 0, title == "first");
+        assert_eq!(old.save()?, file);
+        assert_eq!(new.title, old.title);
     }
+    let mut upgraded = Document::<Board>::open(&old.save()?)?;
+    sync(&mut upgraded, &mut new)?;
+    assert_eq!((upgraded.cards.len(), &*upgraded), (1, &*new));
     Ok(())
 }
 
@@ -187,8 +179,8 @@ fn large_refused_change_is_not_resent_on_ticks() -> Outcome {
     use older::BoardEdit as _;
 
     for stateless in ["neither", "old", "new"] {
-        let mut old = Document::<older::Board>::with_id(ID)?.with_format(Format::Compact);
-        let mut new = Document::<Board>::with_id(ID)?.with_format(Format::Compact);
+        let mut old = Document::<older::Board>::with_id(ID)?;
+        let mut new = Document::<Board>::with_id(ID)?;
         let text = "x".repeat(30_000);
         new.change(|board| board.cards().push(|card| card.notes().push_str(&text)));
         old.change(|board| board.title().set("Launch"));
@@ -242,24 +234,21 @@ where
 fn replies_to_a_refused_change_die_down_between_ticks() -> Outcome {
     use older::BoardEdit as _;
 
-    for case in 0..8 {
-        let formats = [1, 2].map(|bit| [Format::Compatible, Format::Compact][case / bit % 2]);
-        let mut old = Document::<older::Board>::with_id(ID)?.with_format(formats[0]);
-        let mut new = Document::<Board>::with_id(ID)?.with_format(formats[1]);
-        let is_settled = case < 4;
+    for is_settled in [true, false] {
+        let mut old = Document::<older::Board>::with_id(ID)?;
+        let mut new = Document::<Board>::with_id(ID)?;
         if is_settled {
             sync(&mut old, &mut new)?;
         }
         let text = "x".repeat(3_000);
         new.change(|board| board.cards().push(|card| card.notes().push_str(&text)));
         for tick in 0..12 {
-            let sent = bounce(&mut new, &mut old, ["b", "a"], 0);
-            assert!(sent == 1 || !is_settled || formats == [Format::Compact; 2]);
+            bounce(&mut new, &mut old, ["b", "a"], 0);
             if tick % 3 == 2 {
                 old.change(|board| board.title().set(tick.to_string()));
             }
             bounce(&mut old, &mut new, ["a", "b"], 0);
-            assert_eq!(new.title, old.title, "case {case}, tick {tick}");
+            assert_eq!(new.title, old.title, "{is_settled}, tick {tick}");
         }
     }
     Ok(())
@@ -269,8 +258,8 @@ fn replies_to_a_refused_change_die_down_between_ticks() -> Outcome {
 fn edits_of_a_refusing_client_reach_a_stateless_server_at_once() -> Outcome {
     use older::BoardEdit as _;
 
-    let mut client = Document::<older::Board>::with_id(ID)?.with_format(Format::Compact);
-    let mut server = Document::<Board>::with_id(ID)?.with_format(Format::Compact);
+    let mut client = Document::<older::Board>::with_id(ID)?;
+    let mut server = Document::<Board>::with_id(ID)?;
     let text = "x".repeat(30_000);
     let mut refusals = 0;
     server.change(|board| board.cards().push(|card| card.notes().push_str(&text)));
@@ -292,7 +281,7 @@ fn edits_of_a_refusing_client_reach_a_stateless_server_at_once() -> Outcome {
 
 #[test]
 fn compact_keystroke_takes_two_short_messages() -> Outcome {
-    let mut a = Document::<List<Card>>::new()?.with_format(Format::Compact);
+    let mut a = Document::<List<Card>>::new()?;
     let mut b = Document::<List<Card>>::open(&a.save()?)?;
     a.change(|cards| cards.push(|card| card.notes().push_str(&"word ".repeat(200))));
     for first_limit in [50, 60] {
@@ -316,7 +305,7 @@ fn compact_keystroke_takes_two_short_messages() -> Outcome {
 
 #[test]
 fn chained_deltas_survive_full_tables_duplicates_and_loss() -> Outcome {
-    let mut a = Document::<Board>::new()?.with_format(Format::Compact);
+    let mut a = Document::<Board>::new()?;
     let mut b = Document::<Board>::open(&a.save()?)?;
     sync(&mut a, &mut b)?;
     let mut random = Random(1);

@@ -137,15 +137,7 @@ fn damaged_middle_chunk_and_chunks_of_two_documents_are_refused() {
         assert_eq!(intact_len(&chunks), chunks[0].len());
     }
     let other = Doc::new().unwrap();
-    assert_eq!(
-        other.changes_since(tab.saved, 0),
-        Err(DocumentError::NeedsCompactFormat)
-    );
-    let other = other
-        .with_format(Format::Compact)
-        .changes_since(tab.saved, 0)
-        .unwrap()
-        .unwrap();
+    let other = other.changes_since(tab.saved, 0).unwrap().unwrap();
     tab.chunks.push(other.bytes);
     assert!(matches!(
         title(&tab.chunks),

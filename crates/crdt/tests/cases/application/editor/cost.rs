@@ -7,7 +7,7 @@ use crdt::sequence::Unit;
 use crdt::view::{Observer, View, ViewError};
 use serde::{Deserialize, Serialize};
 
-use super::{Crdt, Document, Edit, Format, List, OrMap, Text, Value};
+use super::{Crdt, Document, Edit, List, OrMap, Text, Value};
 
 thread_local! {
     static VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
@@ -173,7 +173,7 @@ fn remote_paste_in_one_note_visits_no_other_notes() {
 fn first_batch_of_overwrites_visits_no_other_values() {
     let overwrite = |note: &mut Edit<'_, (Text, Counted)>| write(&mut note.second());
     let [few, many] = [200, 2_000].map(|count| {
-        let mut sender = Notes::new().unwrap().with_format(Format::Compact);
+        let mut sender = Notes::new().unwrap();
         sender.change(|values| (0..count).for_each(|key| values.update(key, overwrite)));
         let mut receiver = Notes::open(&sender.save().unwrap()).unwrap();
         sync([&mut sender, &mut receiver]);
@@ -192,9 +192,7 @@ fn first_batch_of_overwrites_visits_no_other_values() {
 
 #[test]
 fn batch_with_a_damaged_message_applies_the_others_and_reports_the_damage() {
-    let mut sender = Document::<Text>::new()
-        .unwrap()
-        .with_format(Format::Compact);
+    let mut sender = Document::<Text>::new().unwrap();
     let mut receiver = Document::<Text>::open(&sender.save().unwrap()).unwrap();
     sync([&mut sender, &mut receiver]);
     let [first, second] = ["buy ", "tea"].map(|word| {

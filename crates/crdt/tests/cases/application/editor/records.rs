@@ -177,24 +177,19 @@ fn program_that_lacks_a_variant_still_delivers_its_own_edits() {
         status: Register<OldStatus>,
         votes: Counter,
     }
-    for format in [Format::Compatible, Format::Compact] {
-        let [mut new] =
-            copies(&json!({"status": {"Done": {"hours": 1}}})).map(|it| it.with_format(format));
-        let mut old = Document::<OldBook>::with_id(new.id())
-            .unwrap()
-            .with_format(format);
-        old.change(|book| book.votes().add(1));
-        let mut errors = Vec::new();
-        for _ in 0..6 {
-            match new.sync_message("old") {
-                Ok(message) => errors.extend(old.receive("new", &message.unwrap()).err()),
-                Err(error) => assert!(error.to_string().contains("Done"), "{error}"),
-            }
-            if let Some(message) = old.sync_message("new").unwrap() {
-                new.receive("old", &message).unwrap();
-            }
+    let [mut new] = copies(&json!({"status": {"Done": {"hours": 1}}}));
+    let mut old = Document::<OldBook>::with_id(new.id()).unwrap();
+    old.change(|book| book.votes().add(1));
+    let mut errors = Vec::new();
+    for _ in 0..6 {
+        match new.sync_message("old") {
+            Ok(message) => errors.extend(old.receive("new", &message.unwrap()).err()),
+            Err(error) => assert!(error.to_string().contains("Done"), "{error}"),
         }
-        assert!(errors[0].to_string().contains("Done"), "{errors:?}");
-        assert_eq!(new.votes.value(), 1);
+        if let Some(message) = old.sync_message("new").unwrap() {
+            new.receive("old", &message).unwrap();
+        }
     }
+    assert!(errors[0].to_string().contains("Done"), "{errors:?}");
+    assert_eq!(new.votes.value(), 1);
 }

@@ -239,7 +239,7 @@ fn item_moves_back_unless_another_user_has_moved_it() {
 fn concurrent_move_wins_over_an_undo_until_it_is_undone_too() {
     for (syncs_first, is_swapped) in [(false, false), (true, false), (true, true)] {
         let mut users = [1, 2].map(|id| {
-            let mut doc = Doc::new_with_random(ObjectId(7), id).with_format(Format::Compact);
+            let mut doc = Doc::new_with_random(ObjectId(7), id);
             doc.fill_template(&json!({"lines": ["a", "b", "c"]}))
                 .unwrap();
             User {

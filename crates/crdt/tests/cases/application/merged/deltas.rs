@@ -357,8 +357,7 @@ fn writer_takes_a_new_actor_after_losing_data_that_equality_ignores() {
 /// Version 0.1.3 has opened the file after the first two edits, and added 100 with `update_as`.
 #[test]
 fn edit_of_a_released_program_between_delta_edits_loses_nothing() {
-    let document = Document::<Merged<GCounter>>::new_with_random(ObjectId(7), 1);
-    let mut document = document.with_format(Format::Compact);
+    let mut document = Document::<Merged<GCounter>>::new_with_random(ObjectId(7), 1);
     let add = |document: &mut Document<Merged<GCounter>>, amount| {
         let increment = |count: &mut GCounter, actor| count.increment(actor, amount).unwrap();
         document

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crdt::document::{Format, SavePoint};
+use crdt::document::SavePoint;
 use crdt::sequence::Unit;
 use crdt::undo::History;
 use crdt::view::{Observer, View as _};
@@ -36,7 +36,7 @@ struct Device {
     model: Place,
     writer: Writer,
     /// Only the compact format has undo.
-    history: Option<History<Board>>,
+    history: History<Board>,
     steps: Steps,
     observer: Observer<Board>,
     /// The view that only patches update.
@@ -51,12 +51,11 @@ impl Device {
     fn open(name: Name, file: File, generator: &mut Generator) -> Checked<Self> {
         let id = generator.random();
         let mut document = Document::<Board>::open_with_random(&file.bytes, id)?;
-        let is_compact = document.format() == Format::Compact;
         let unit = generator.one_of(&[Unit::Char, Unit::Utf8, Unit::Utf16]);
         Ok(Self {
             name,
             saved: document.resume_saving(&file.bytes)?,
-            history: is_compact.then(|| History::new(&document)).transpose()?,
+            history: History::new(&document)?,
             steps: Steps::default(),
             observer: Observer::new(&document, unit),
             patched: document.to_json()?,
@@ -70,9 +69,7 @@ impl Device {
 
     fn autosave(&mut self) -> Checked {
         let bytes = &mut self.file.bytes;
-        if self.document.format() == Format::Compatible {
-            *bytes = self.document.save()?;
-        } else if let Some(chunk) = self
+        if let Some(chunk) = self
             .document
             .changes_since(self.saved, bytes.len() as u64)?
         {
@@ -136,14 +133,11 @@ impl<'a> Run<'a> {
         generator.start(seed, u64::MAX);
         let any = generator.one_of(BOARD).0;
         let focus = generator.one_of(&["json", any, any]);
-        let format = match generator.below(4) {
-            0 => Format::Compatible,
-            _ => Format::Compact,
-        };
-        generator.has_counts = format == Format::Compatible || seed % 64 == 7;
-        log.push(format!("the format is {format:?}"));
+        let is_compatible = generator.below(4) == 0;
+        generator.has_counts = is_compatible || seed % 64 == 7;
+        log.push(format!("the first file is compatible: {is_compatible}"));
         let id = generator.random();
-        let mut first = Document::<Board>::new_with_random(ObjectId(1), id).with_format(format);
+        let mut first = Document::<Board>::new_with_random(ObjectId(1), id);
         let mut model = Place::default();
         let mut writer = Writer::new(id);
         for op in generator.content(type_of(BOARD, focus)) {
@@ -153,7 +147,11 @@ impl<'a> Run<'a> {
             first.change(|edit| product::board(edit, &op));
         }
         let file = File {
-            bytes: first.save()?,
+            bytes: if is_compatible {
+                crate::compatible::save(&first)
+            } else {
+                first.save()?
+            },
             model,
         };
         let devices = NAMES
@@ -217,10 +215,11 @@ impl<'a> Run<'a> {
         let change =
             |edit: &mut Edit<'_, Board>| ops.iter().for_each(|op| product::board(edit, op));
         let mut log = |verb| self.log.push(format!("{} {verb} {ops:?}", device.name));
-        let Some(history) = device.history.as_mut().filter(|_| is_recorded) else {
+        if !is_recorded {
             log("changes");
             return device.document.change(change);
-        };
+        }
+        let history = &mut device.history;
         device.steps.record(&old, &device.model, amends);
         if amends {
             log("amends its step with");
@@ -249,10 +248,7 @@ impl<'a> Run<'a> {
         } else {
             History::undo
         };
-        assert!(
-            revert(history.as_mut().unwrap(), document),
-            "the history has no step"
-        );
+        assert!(revert(history, document), "the history has no step");
     }
 
     /// Exchanges messages until both devices are settled. Early ones can be lost or duplicated.

@@ -5,7 +5,6 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use crdt::causal::{CausalContext, Dot, DotStore as _};
-use crdt::document::Format;
 use crdt::encoding::Shape as _;
 use crdt::laws::Choices;
 use crdt::sequence::{Bias, Unit};
@@ -28,20 +27,11 @@ fn checksum(bytes: &[u8]) -> [u8; 4] {
 
 /// Returns any state as a file in the compatible format.
 fn file_of(state: &Causal<Text>) -> Vec<u8> {
-    let payload = postcard::to_stdvec(&(ObjectId(1), state)).unwrap();
-    let body = [
-        &[0x60, 0][..],
-        &Causal::<Text>::SHAPE.to_le_bytes(),
-        &payload,
-    ]
-    .concat();
-    [&b"CRDT\x03"[..], &body, &checksum(&body)].concat()
+    crate::compatible::file::<Text>(ObjectId(1), state)
 }
 
 fn open(file: &[u8], id: u64) -> Document<Text> {
-    Document::<Text>::open_with_random(file, id)
-        .unwrap()
-        .with_format(Format::Compact)
+    Document::<Text>::open_with_random(file, id).unwrap()
 }
 
 /// Makes a random edit, often where other writers edit too, and checks its effect.

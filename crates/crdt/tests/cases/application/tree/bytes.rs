@@ -29,7 +29,8 @@ fn saved_tree_keeps_its_bytes() {
     let [mut doc] = copies("F(X) G Y");
     doc.change(|t| shift(t, 'Y', 'F', 0));
     doc.change(|t| remove(t, 'G'));
-    assert_eq!(doc.with_format(Format::Compatible).save().unwrap(), pinned);
+    assert_eq!(crate::compatible::save(&doc), pinned);
+    assert_eq!(Doc::open(&pinned).unwrap().save(), doc.save());
     assert_eq!(outline(&Doc::open(&pinned).unwrap()), "F(Y X)");
 }
 

@@ -121,7 +121,7 @@ where
         + serde::de::DeserializeOwned,
 {
     let mut choices = Choices::new(seed);
-    let open = |id| Document::<T>::new_with_random(ObjectId(1), id).with_format(Format::Compact);
+    let open = |id| Document::<T>::new_with_random(ObjectId(1), id);
     let mut users = [1, 2]
         .map(open)
         .map(|doc| (History::new(&doc).unwrap(), doc));
@@ -180,9 +180,7 @@ fn entry_with_only_hidden_events_stays_present_after_undo_and_redo() {
 
 #[test]
 fn undo_writes_nothing_after_the_whole_tree_was_removed() {
-    let mut doc = Document::<Names>::new()
-        .unwrap()
-        .with_format(Format::Compact);
+    let mut doc = Document::<Names>::new().unwrap();
     let mut history = History::new(&doc).unwrap();
     doc.change(|t| t.push(None, |_| ())).unwrap();
     history.change(&mut doc, |t| t.push(None, |_| ())).unwrap();

@@ -1,6 +1,6 @@
 //! An older app keeps added fields and variants.
 
-use crdt::document::{DocumentError, Format};
+use crdt::document::DocumentError;
 use crdt::view::View as _;
 use serde_json::json;
 
@@ -8,8 +8,8 @@ use super::*;
 
 #[test]
 fn added_fields_survive_edits_moves_and_files_of_an_old_app() -> TestResult {
-    for format in [Format::Compact, Format::Compatible] {
-        let mut old = Document::<Board<Card1>>::open(&board().save()?)?.with_format(format);
+    for is_compatible in [false, true] {
+        let mut old = Document::<Board<Card1>>::open(&board().save()?)?;
         assert_eq!(
             old.cards.to_json()?,
             json!([{"title": "hello", "kind": null}])
@@ -20,7 +20,12 @@ fn added_fields_survive_edits_moves_and_files_of_an_old_app() -> TestResult {
             it.cards().move_item(0, 1)?;
             it.cards().remove(0)
         })?;
-        let upgraded = New::open(&old.save()?)?;
+        let file = if is_compatible {
+            crate::compatible::save(&old)
+        } else {
+            old.save()?
+        };
+        let upgraded = New::open(&file)?;
         assert_eq!(card(&upgraded), ("hello!".into(), 5, "secret".into()));
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! The version of the application that a device runs, with its open document.
 
+use crdt::document::SavePoint;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Synced, object_id};
-use crdt::document::{Format, SavePoint};
 use crdt::laws::Sample;
 use crdt::{Document, Edit, Text};
 use rand::rngs::ChaCha8Rng;
@@ -113,7 +113,6 @@ fn load<T: DocumentType>(disk: &Disk, random: u64) -> (Open<T>, SavePoint) {
         let opened = Document::open_with_random(&disk.chunks, random);
         document = opened.expect("a saved document opens");
     }
-    let mut document = document.with_format(Format::Compact);
     let saved = document.resume_saving(&disk.chunks);
     let marks = (!disk.chunks.is_empty()).then_some(disk.marks);
     let synced = Synced::new(NAME, document, marks).expect("the name is short");

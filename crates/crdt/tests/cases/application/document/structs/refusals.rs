@@ -18,11 +18,11 @@ struct Pair {
 
 impl Pair {
     fn new(is_stateless: bool) -> Self {
-        let mut new = Document::<Board>::new_with_random(ID, 1).with_format(Format::Compact);
+        let mut new = Document::<Board>::new_with_random(ID, 1);
         new.change(|board| board.labels().add("x".repeat(30_000)));
         Self {
             new,
-            old: Document::<older::Board>::new_with_random(ID, 2).with_format(Format::Compact),
+            old: Document::<older::Board>::new_with_random(ID, 2),
             is_stateless,
             messages: 0,
             refusals: 0,

@@ -1,7 +1,5 @@
 //! Which changes become steps.
 
-use crdt::document::DocumentError;
-
 use super::*;
 
 #[test]
@@ -86,20 +84,4 @@ fn another_handle_starts_without_steps() {
     user.change(|book| book.title().set("b"));
     user.undo();
     assert_eq!(user.doc.title.to_string(), "a");
-}
-
-#[test]
-fn compatible_handle_refuses_a_history_and_restored_text() {
-    let mut old = empty().with_format(Format::Compatible);
-    let refusal = Some(DocumentError::NeedsCompactFormat);
-    assert_eq!(History::new(&old).err(), refusal);
-    let [mut user] = users(&json!({"title": "a"}));
-    user.change(|book| book.title().set(""));
-    user.undo();
-    assert_eq!(old.merge(&user.doc.save().unwrap()).err(), refusal);
-    assert_eq!(view(&old), view(&empty()));
-    assert_eq!(
-        user.doc.with_format(Format::Compatible).save().err(),
-        refusal
-    );
 }

@@ -34,8 +34,8 @@ where
 {
     for seed in 0..sample(12, 3000) {
         let choices = &mut Choices::new(seed);
-        let [mut doc, mut other] = [2, 1 + seed / 6 % 2 * 2]
-            .map(|id| Document::<T>::new_with_random(ObjectId(1), id).with_format(Format::Compact));
+        let [mut doc, mut other] =
+            [2, 1 + seed / 6 % 2 * 2].map(|id| Document::<T>::new_with_random(ObjectId(1), id));
         for _ in 0..choices.pick(4) {
             other.merge(&doc.save().unwrap()).unwrap();
             for doc in [&mut doc, &mut other] {
@@ -107,7 +107,7 @@ fn check_later_change_survives<T>(
 ) where
     T: View + Undo + Shape + Serialize + DeserializeOwned,
 {
-    let mut a = Document::<T>::new().unwrap().with_format(Format::Compact);
+    let mut a = Document::<T>::new().unwrap();
     a.fill_template(start).unwrap();
     let mut history = History::new(&a).unwrap();
     history.change(&mut a, own);
@@ -137,9 +137,7 @@ fn value_that_another_user_has_created_in_the_same_place_survives_an_undo() {
 
 #[test]
 fn entry_with_only_a_hidden_update_is_restored() {
-    let mut a = Document::<Parts>::new()
-        .unwrap()
-        .with_format(Format::Compact);
+    let mut a = Document::<Parts>::new().unwrap();
     a.fill_template(&json!({"options": {"true": "a"}})).unwrap();
     let mut b = Document::<Parts>::open(&a.save().unwrap()).unwrap();
     a.change(|it| it.options().clear());
@@ -159,8 +157,7 @@ fn redo_brings_back_a_value_that_has_the_generation_of_a_hidden_one() {
             option.update(|value| value.set(text));
         });
     };
-    let [mut a, mut b] = [1, 2]
-        .map(|id| Document::<Parts>::new_with_random(ObjectId(1), id).with_format(Format::Compact));
+    let [mut a, mut b] = [1, 2].map(|id| Document::<Parts>::new_with_random(ObjectId(1), id));
     b.change(|parts| set(parts, "hidden"));
     a.change(|parts| set(parts, "first"));
     a.change(|parts| set(parts, "second"));
@@ -180,9 +177,7 @@ fn deepest_json_is_restored_on_the_stack_of_a_test_thread() {
     let wrappers: [fn(Value) -> Value; 2] = [|it| json!([it]), |it| json!({"k": it})];
     for wrap in wrappers {
         let deep = (0..128).fold(json!(1), |inner, _| wrap(inner));
-        let mut doc = Document::<Json>::new()
-            .unwrap()
-            .with_format(Format::Compact);
+        let mut doc = Document::<Json>::new().unwrap();
         let mut history = History::new(&doc).unwrap();
         history.change(&mut doc, |it| it.set("", &deep)).unwrap();
         history.undo(&mut doc);
