@@ -5,7 +5,7 @@
 
 use crdt::causal::{Dot, DotStore as _};
 use crdt::document::cluster::internal::{
-    CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL_2, Summary, Syncable as _, ToDevice,
+    CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, Summary, Syncable as _, ToDevice,
     ToNode, encode, object_id,
 };
 use crdt::{Document, ReplicaId, Text};
@@ -99,7 +99,7 @@ impl Editor for Ours {
     const SYSTEM: System = System::Ours;
 
     async fn open(url: String, name: &str) -> Fallible<Self> {
-        let request = ClientRequestBuilder::new(url.parse()?).with_sub_protocol(PROTOCOL_2);
+        let request = ClientRequestBuilder::new(url.parse()?).with_sub_protocol(PROTOCOL);
         let empty = || Document::<Text>::with_id(object_id(name));
         let mut editor = Self {
             socket: connect(request).await?,

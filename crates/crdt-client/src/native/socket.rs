@@ -1,6 +1,6 @@
 //! One WebSocket connection to a node.
 
-use crdt::document::cluster::internal::{Bytes, MAX_FRAME_BYTES, PROTOCOL, PROTOCOL_2};
+use crdt::document::cluster::internal::{Bytes, MAX_FRAME_BYTES, PROTOCOL};
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::http::Uri;
@@ -48,9 +48,7 @@ impl Nodes {
         mut outgoing: mpsc::UnboundedReceiver<Bytes>,
         receive: impl Fn(&[u8]),
     ) -> tungstenite::Result<()> {
-        let request = ClientRequestBuilder::new(url.clone())
-            .with_sub_protocol(PROTOCOL_2)
-            .with_sub_protocol(PROTOCOL);
+        let request = ClientRequestBuilder::new(url.clone()).with_sub_protocol(PROTOCOL);
         let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
         let config = Some(config.max_message_size(Some(MAX_FRAME_BYTES)));
         #[cfg(feature = "tls")]

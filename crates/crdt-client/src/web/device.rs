@@ -32,7 +32,7 @@ impl Device {
 
     /// Returns the WebSocket subprotocols as a JSON array.
     pub fn protocols(&self) -> String {
-        json!([internal::PROTOCOL_2, internal::PROTOCOL]).to_string()
+        json!([internal::PROTOCOL]).to_string()
     }
 
     pub fn check_name(&self, name: &str) -> Result<(), Failure> {

@@ -31,7 +31,7 @@ fn messages_to_a_node_have_frozen_bytes() {
             digest: digest.into(),
         }))
     };
-    assert_eq!(PROTOCOL, "crdt-sync.1");
+    assert_eq!(PROTOCOL, "crdt-sync.2");
     assert_message(&ToNode::Pong, "02 09 00");
     assert_message(&open(None), "09 09 01 0174 016e ac02 00");
     assert_message(&ToNode::Change(5, AB), "06 09 02 05 026162");

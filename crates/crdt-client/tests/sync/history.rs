@@ -1,7 +1,7 @@
 //! Documents with a long history: their limits, their copies and their reconnections.
 
 use crdt::causal::Digest;
-use crdt::document::cluster::internal::{CONNECTION, Summary, Syncable as _, ToDevice, ToNode};
+use crdt::document::cluster::internal::{Summary, Syncable as _, ToDevice, ToNode};
 use crdt::sequence::Expand;
 use crdt::view::View as _;
 use crdt::{Crdt, Edit, Json, OneOf, OrMap, RecordJson, RecordList, RichText, Text, Tree};
@@ -139,8 +139,8 @@ async fn copy_has_the_same_view_and_keeps_editable_texts() -> TestResult {
 }
 
 /// Opens a device's aged note after `replacements` through the node. Returns the bytes of both
-/// directions, and the number of attempts.
-fn reconnect(age: usize, replacements: usize, is_protocol_2: bool) -> (usize, usize) {
+/// directions, and the number of attempts. Without sketches, the node gets the plain digest.
+fn reconnect(age: usize, replacements: usize, uses_sketches: bool) -> (usize, usize) {
     let mut other = blank::<RichNote>(u64::MAX);
     other.change(|it| it.body().push_str("tea"));
     other.change(|it| churn(&mut it.body(), age));
@@ -158,17 +158,16 @@ fn reconnect(age: usize, replacements: usize, is_protocol_2: bool) -> (usize, us
     node.settle().unwrap();
 
     device.fail().unwrap();
-    if is_protocol_2 {
-        device.deliver(CONNECTION, &ToDevice::Protocol2);
-    }
     let mut sent = device.ping();
     let mut bytes = 0;
     let mut attempts = 0;
-    while let Some(request @ ToNode::Open(open)) = sent.pop().as_ref() {
-        assert!(is_protocol_2 || matches!(open.digest, Summary::Digest(_)));
+    while let Some(ToNode::Open(mut open)) = sent.pop() {
+        if !uses_sketches {
+            open.digest = Summary::from(device.note.borrow().document.summary());
+        }
         attempts += 1;
-        bytes += frame(1, request).len();
-        node.cache.open(attempts, open.digest.clone(), true);
+        bytes += frame(1, &ToNode::Open(open.clone())).len();
+        node.cache.open(attempts, open.digest, true);
         // Both replies are on their way before the device reacts to the first.
         for (_, reply) in node.settle().unwrap() {
             bytes += frame(1, &reply).len();

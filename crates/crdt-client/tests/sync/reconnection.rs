@@ -1,8 +1,6 @@
 //! What a node does for a device that renews a channel, or that returns after a restore.
 
-use crdt::document::cluster::internal::{
-    CONNECTION, Entry, PROTOCOL, PROTOCOL_2, ToDevice, ToNode,
-};
+use crdt::document::cluster::internal::{CONNECTION, Entry, ToDevice, ToNode};
 use crdt_client::SyncError;
 use replica_runtime::disk::restore_snapshot;
 use replica_runtime::sync::Access;
@@ -101,16 +99,26 @@ async fn replicas_go_to_a_device_without_documents_and_again_when_they_change() 
     let mut cluster = cluster(3).await;
     let before = agreed_replicas(&cluster).await;
     let server = server(cluster.node(1)).limits(|it| it.heartbeat = Duration::from_secs(1));
-    let mut raw = connect(&Endpoint::start(server)).await;
-    assert_matches!(raw.receive().await.1, ToDevice::Protocol2);
-    assert_matches!(raw.receive().await.1, ToDevice::Replicas(_));
+    let mut raw = RawSocket::connect(&Endpoint::start(server)).await;
+    assert_matches!(
+        raw.receive_unfiltered().bounded().await.1,
+        ToDevice::Protocol2
+    );
+    assert_matches!(
+        raw.receive_unfiltered().bounded().await.1,
+        ToDevice::Ping { .. }
+    );
+    assert_matches!(
+        raw.receive_unfiltered().bounded().await.1,
+        ToDevice::Replicas(_)
+    );
     raw.send(1, &open_request(NAME, "read")).await;
     // This node has no directory, so it gets a new incarnation.
     cluster.restart(3).await;
     let listening = async {
         loop {
             raw.send(CONNECTION, &ToNode::Pong).await;
-            if let (_, ToDevice::Replicas(pairs)) = raw.receive_any().await {
+            if let (_, ToDevice::Replicas(pairs)) = raw.receive_unfiltered().await {
                 return Replicas::from_iter(pairs);
             }
         }
@@ -120,20 +128,14 @@ async fn replicas_go_to_a_device_without_documents_and_again_when_they_change() 
     Ok(())
 }
 
-async fn connect(endpoint: &Endpoint) -> RawSocket {
-    let request = endpoint.request().with_sub_protocol(PROTOCOL);
-    let request = request.with_sub_protocol(PROTOCOL_2);
-    RawSocket::handshake(request).await.unwrap()
-}
-
 /// Returns the replicas that a node has listed when it opens a device's first document.
 async fn replicas(node: &Node<Documents>) -> Replicas {
-    let mut raw = connect(&serve(node)).await;
+    let mut raw = RawSocket::connect(&serve(node)).await;
     raw.send(1, &open_request(NAME, "read")).await;
     let mut latest = None;
     loop {
         raw.send(CONNECTION, &ToNode::Pong).await;
-        match raw.receive_any().bounded().await.1 {
+        match raw.receive_unfiltered().bounded().await.1 {
             ToDevice::Replicas(pairs) => latest = Some(pairs),
             ToDevice::Opened { .. } => return latest.unwrap_or_default().into_iter().collect(),
             _ => {}

@@ -67,7 +67,7 @@ async fn invalid_frame_closes_only_its_connection_and_gives_the_reason() -> Test
         (vec![2, 1, 99].into(), "malformed"),
         (vec![0xff; 11].into(), "malformed"),
         (vec![0; MAX_FRAME_BYTES + 1].into(), "32768"),
-        (length.into(), "the message takes 65537 bytes"),
+        (length.into(), "the message takes 327681 bytes"),
         (frame(1, &presence).into(), "the presence takes 4097 bytes"),
     ] {
         let mut raw = RawSocket::open(&endpoint).await;
@@ -146,6 +146,25 @@ async fn handshake_needs_the_subprotocol_and_an_allowed_origin() {
     for request in [endpoint.request(), newer] {
         assert_eq!(RawSocket::handshake(request).await.err(), Some(400));
     }
+}
+
+#[tokio::test]
+async fn device_must_offer_the_current_subprotocol_and_may_offer_others() -> TestResult {
+    let cluster = cluster(1).await;
+    let endpoint = serve(cluster.node(1));
+    let older = endpoint.request().with_sub_protocol("crdt-sync.1");
+    let Err(tungstenite::Error::Http(response)) = connect_async(older.clone()).await else {
+        return Err("the subprotocol is not refused".into());
+    };
+    assert_eq!(response.status(), 400);
+    let reason = String::from_utf8(response.into_body().ok_or("there is no reason")?)?;
+    for part in [PROTOCOL, "upgrade"] {
+        assert!(reason.contains(part), "{reason}");
+    }
+
+    let (_, response) = connect_async(older.with_sub_protocol(PROTOCOL)).await?;
+    assert_eq!(response.headers()["Sec-WebSocket-Protocol"], PROTOCOL);
+    Ok(())
 }
 
 #[tokio::test]

@@ -30,16 +30,11 @@ struct Writer {
     sink: SplitSink<Socket, Message>,
 }
 
-pub(super) async fn run(
-    server: Arc<Server>,
-    stream: Upgraded,
-    upgrade: Parts,
-    is_protocol_2: bool,
-) {
+pub(super) async fn run(server: Arc<Server>, stream: Upgraded, upgrade: Parts) {
     let _counted = Share::new(&server.resources().connections, 1);
     let messages = Arc::new(Rate::new(server.limits.messages_per_second, 1));
     let (sink, frames) = socket::open(stream, Arc::clone(&messages)).await.split();
-    let output = Arc::new(Output::new(&server, is_protocol_2));
+    let output = Arc::new(Output::new(&server));
     let mut writer = Writer {
         server: Arc::clone(&server),
         output: Arc::clone(&output),
@@ -67,9 +62,7 @@ pub(super) async fn run(
 
 impl Writer {
     async fn run(&mut self) -> Result<(), Error> {
-        if self.output.is_protocol_2 {
-            self.send(&ToDevice::Protocol2).await?;
-        }
+        self.send(&ToDevice::Protocol2).await?;
         self.send(&self.output.heartbeat.clone()).await?;
         let mut listed = Vec::new();
         self.list_replicas(&mut listed).await?;
@@ -94,9 +87,6 @@ impl Writer {
     /// Sends the replicas if they have changed. This needs no authorisation, because a device whose
     /// documents are all closed must learn of a restore too. The list holds only hashes.
     async fn list_replicas(&mut self, listed: &mut Vec<(u64, u64)>) -> Result<(), Error> {
-        if !self.output.is_protocol_2 {
-            return Ok(());
-        }
         let replicas = self.server.node.engine.replicas();
         if replicas.is_empty() || replicas == *listed {
             return Ok(());

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::Listener;
 use axum::{Extension, Router};
-use crdt::document::cluster::internal::{PROTOCOL, PROTOCOL_2};
+use crdt::document::cluster::internal::PROTOCOL;
 use futures_util::FutureExt as _;
 use hyper::server::conn::http1;
 use hyper::upgrade::OnUpgrade;
@@ -168,10 +168,12 @@ async fn upgrade(gate: &Gate, mut request: Parts) -> Response {
     if let Err(reason) = gate.check_origin(&request) {
         return refuse(StatusCode::FORBIDDEN, "origin", reason);
     }
-    let socket = socket.protocols([PROTOCOL_2, PROTOCOL]);
+    let socket = socket.protocols([PROTOCOL]);
     let Some(protocol) = socket.selected_protocol() else {
-        let reason =
-            format!("this server speaks only the subprotocols {PROTOCOL_2} and {PROTOCOL}");
+        let reason = format!(
+            "this server speaks only the subprotocol {PROTOCOL}; if the device offers an older \
+             one, upgrade its crdt-client"
+        );
         return refuse(StatusCode::BAD_REQUEST, "subprotocol", reason);
     };
     let Ok(slot) = Arc::clone(&gate.slots).try_acquire_owned() else {
@@ -195,12 +197,11 @@ async fn upgrade(gate: &Gate, mut request: Parts) -> Response {
         SEC_WEBSOCKET_ACCEPT,
         derive_accept_key(key.unwrap_or_default()),
     )];
-    let is_protocol_2 = protocol == PROTOCOL_2;
     tokio::spawn(async move {
         if let Some(stream) = stream
             && let Ok(stream) = stream.await
         {
-            connection::run(server, stream, request, is_protocol_2).await;
+            connection::run(server, stream, request).await;
         }
         drop(slot);
     });

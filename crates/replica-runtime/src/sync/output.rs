@@ -27,7 +27,6 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// A bounded queue. Its writers never wait, so a slow device delays no other.
 pub(super) struct Output {
     pub(super) heartbeat: ToDevice,
-    pub(super) is_protocol_2: bool,
     pub(super) closed: CancellationToken,
     limit: usize,
     total_limit: usize,
@@ -63,14 +62,13 @@ struct Queue {
 }
 
 impl Output {
-    pub(super) fn new(server: &Server, is_protocol_2: bool) -> Self {
+    pub(super) fn new(server: &Server) -> Self {
         let max_document_bytes = server.node.engine.config.max_value_bytes;
         Self {
             heartbeat: ToDevice::Ping {
                 interval_ms: milliseconds(server.limits.heartbeat),
                 max_document_bytes: max_document_bytes.try_into().unwrap_or(u32::MAX),
             },
-            is_protocol_2,
             closed: CancellationToken::new(),
             limit: server.limits.queued_bytes,
             total_limit: server.limits.total_buffer_bytes,

@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use crdt::document::cluster::SyncError;
-use crdt::document::cluster::internal::{
-    Decoder, Incoming, MAX_FRAME_BYTES, max_message_bytes, max_message_bytes_2,
-};
+use crdt::document::cluster::internal::{Decoder, Incoming, MAX_FRAME_BYTES, max_message_bytes};
 use futures_util::StreamExt as _;
 use futures_util::stream::SplitStream;
 use std::convert::Infallible;
@@ -95,12 +93,7 @@ impl Reader<'_> {
         let skipped = self.refused_bytes.min(frame.len());
         self.refused_bytes -= skipped;
         self.decoder.push(&frame[skipped..]);
-        let content_bytes = server.node.engine.config.max_value_bytes;
-        let max_bytes = if self.session.output.is_protocol_2 {
-            max_message_bytes_2(content_bytes)
-        } else {
-            max_message_bytes(content_bytes)
-        };
+        let max_bytes = max_message_bytes(server.node.engine.config.max_value_bytes);
         let mut is_counted = frame.len() == MAX_FRAME_BYTES;
         while let Some((channel, message)) = self.decoder.take_request(max_bytes)? {
             let is_open = matches!(message, Incoming::Open(_));

@@ -251,7 +251,6 @@ impl<'a> Session<'a> {
         let application = Application {
             open,
             can_write: grant.access == Access::Write,
-            is_protocol_2: self.output.is_protocol_2,
             budget,
         };
         let link = Arc::new(Link::new(id, &self.output, &self.work, space));

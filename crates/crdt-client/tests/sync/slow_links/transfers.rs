@@ -3,7 +3,7 @@
 use crdt::Document;
 use crdt::causal::Digest;
 use crdt::document::cluster::internal::{
-    Action, Device, MAX_FRAME_BYTES, PROTOCOL, PROTOCOL_2, Syncable as _, Synced, ToDevice, ToNode,
+    Action, Device, MAX_FRAME_BYTES, Syncable as _, Synced, ToDevice, ToNode,
 };
 use replica_runtime::Documents;
 use replica_runtime::testing::Cluster;
@@ -31,8 +31,8 @@ async fn device_opens_a_large_document_over_one_slow_connection() -> TestResult 
     let cluster = cluster(1).await;
     let endpoint = serve_large_note(&cluster).await?;
     // A second transfer on the same link halves the rate.
-    for (protocol, byte_time) in [(PROTOCOL, BYTE_TIME), (PROTOCOL_2, 2 * BYTE_TIME)] {
-        assert_carried_once(&download(&endpoint, protocol, byte_time, |_| ()).await);
+    for byte_time in [BYTE_TIME, 2 * BYTE_TIME] {
+        assert_carried_once(&download(&endpoint, byte_time, |_| ()).await);
     }
     Ok(())
 }
@@ -42,7 +42,7 @@ async fn reader_with_a_template_downloads_a_large_document_once() -> TestResult 
     let cluster = cluster(1).await;
     let endpoint = serve_large_note(&cluster).await?;
     let fill = |note: &mut Document<Note>| note.fill_template(&json!({"body": "Title"})).unwrap();
-    assert_carried_once(&download(&endpoint, PROTOCOL_2, Duration::ZERO, fill).await);
+    assert_carried_once(&download(&endpoint, Duration::ZERO, fill).await);
     Ok(())
 }
 
@@ -197,7 +197,6 @@ async fn serve_large_note(cluster: &Cluster<Documents>) -> TestResult<Endpoint> 
 /// device receives. Like a browser, the device sees only whole frames.
 async fn download(
     endpoint: &Endpoint,
-    protocol: &str,
     byte_time: Duration,
     prepare: fn(&mut Document<Note>),
 ) -> Traffic {
@@ -205,8 +204,7 @@ async fn download(
     prepare(&mut note.borrow_mut().document);
     let mut device = Device::new(1, false);
     device.insert(NAME, Shared(note.clone()));
-    let request = endpoint.request().with_sub_protocol(protocol);
-    let mut socket = RawSocket::handshake(request).await.unwrap();
+    let mut socket = RawSocket::connect(endpoint).await;
 
     let mut traffic = Traffic::default();
     let mut now_ms = 0;

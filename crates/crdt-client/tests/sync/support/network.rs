@@ -237,8 +237,18 @@ impl RawSocket {
         self.socket.next().bounded().await?.ok()
     }
 
-    /// Returns the next message, which may be a heartbeat.
+    /// Returns the next message other than the greeting and the list of replicas.
     pub(crate) async fn receive_any(&mut self) -> (u64, ToDevice) {
+        loop {
+            match self.receive_unfiltered().await {
+                (_, ToDevice::Protocol2 | ToDevice::Replicas(_)) => {}
+                message => return message,
+            }
+        }
+    }
+
+    /// Returns the next message.
+    pub(crate) async fn receive_unfiltered(&mut self) -> (u64, ToDevice) {
         loop {
             if let Some(message) = self.decoder.take(usize::MAX).unwrap() {
                 return message;
@@ -248,7 +258,7 @@ impl RawSocket {
         }
     }
 
-    /// Returns the next message other than a heartbeat.
+    /// Returns the next message of [`receive_any`](Self::receive_any) that is no heartbeat.
     pub(crate) async fn receive(&mut self) -> (u64, ToDevice) {
         let skipping = async {
             loop {

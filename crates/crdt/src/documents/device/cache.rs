@@ -61,7 +61,6 @@ struct Channel {
     is_watching: bool,
     /// False until the channel is open, and after a refusal, which later changes would build on.
     takes_changes: bool,
-    is_protocol_1: bool,
     presence: Option<Entry>,
 }
 
@@ -146,14 +145,6 @@ impl Cache {
         self.requests.opening.insert(member, summary);
     }
 
-    /// Notes that `member` is a device of version 0.1.2. After a refusal for size, such a device
-    /// tries again once its content and history together are below the size in the refusal.
-    pub fn use_protocol_1(&mut self, member: Member) {
-        if let Some(channel) = self.members.get_mut(&member) {
-            channel.is_protocol_1 = true;
-        }
-    }
-
     /// Removes a member and its presence. Its changes are still stored.
     pub fn leave(&mut self, member: Member) {
         self.requests.opening.remove(&member);
@@ -191,15 +182,7 @@ impl Cache {
         channel.takes_changes = channel.can_write && accepted.is_ok();
         match accepted {
             Ok(news) => self.note_accepted(member, number, news),
-            Err(mut error) => {
-                if let SyncError::TooLarge { size, .. } = &mut error
-                    && channel.is_protocol_1
-                {
-                    let history_bytes = self.contents.estimate().sizes.history_bytes + bytes.len();
-                    *size = size.saturating_add(history_bytes as u64);
-                }
-                self.send(member, ToDevice::Refused(number, error));
-            }
+            Err(error) => self.send(member, ToDevice::Refused(number, error)),
         }
     }
 

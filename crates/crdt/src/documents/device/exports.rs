@@ -28,8 +28,7 @@ pub mod internal {
     pub use crate::device::synced::{Marks, Synced};
     pub use crate::device::wire::{
         CONNECTION, Decoder, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, OpenRequest,
-        PROTOCOL, PROTOCOL_2, Summary, ToDevice, ToNode, check_name, encode, max_message_bytes,
-        max_message_bytes_2, object_id,
+        PROTOCOL, Summary, ToDevice, ToNode, check_name, encode, max_message_bytes, object_id,
     };
     pub use crate::document::sketch::{Difference, Sketch};
     pub use bytes::Bytes;

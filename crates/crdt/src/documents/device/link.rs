@@ -209,11 +209,13 @@ impl NodeLink {
     }
 
     /// Describes the copy for a new channel. A copy without a digest only uploads.
-    fn summarise(&mut self, digest: Option<Digest>, outbox: &Outbox) -> Summary {
+    fn summarise(&mut self, digest: Option<Digest>) -> Summary {
         self.is_watching = digest.is_some();
         self.sketched = None;
-        let sketchable = digest.as_ref().filter(|_| outbox.is_protocol_2);
-        let Some(sketch) = sketchable.and_then(|it| Sketch::new(it, self.sketch_level)) else {
+        let Some(sketch) = digest
+            .as_ref()
+            .and_then(|it| Sketch::new(it, self.sketch_level))
+        else {
             return digest.into();
         };
         self.sketched = digest.map(Box::new);

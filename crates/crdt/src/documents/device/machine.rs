@@ -298,7 +298,7 @@ impl<H: Handle> Device<H> {
                 self.disconnect(Some(&error));
                 self.storage.doubt_ms = doubt_ms;
             }
-            ToDevice::Protocol2 => outbox.is_protocol_2 = true,
+            ToDevice::Protocol2 => {}
             ToDevice::Replicas(replicas) => self.storage.note_replicas(replicas, outbox.now_ms),
             ToDevice::Ping {
                 interval_ms,
@@ -365,7 +365,6 @@ impl<H: Handle> Device<H> {
         }
         if now_ms >= due_ms {
             self.connection.insert(Connection::default()).hear(now_ms);
-            self.shelf.outbox.is_protocol_2 = false;
             self.actions.push_back(Action::Connect(self.node));
             self.node = self.node.wrapping_add(1);
         }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::wire::{ToNode, encode, max_message_bytes, max_message_bytes_2};
+use super::wire::{ToNode, encode, max_message_bytes};
 
 /// The bounds of the longest pause before a retry. It doubles with each failure.
 const FIRST_PAUSE_MS: u64 = 1_000;
@@ -14,7 +14,6 @@ pub(super) struct Outbox {
     pub(super) now_ms: u64,
     pub(super) random: u64,
     pub(super) max_document_bytes: usize,
-    pub(super) is_protocol_2: bool,
     pub(super) last_channel: u64,
 }
 
@@ -23,11 +22,7 @@ impl Outbox {
     pub(super) fn send(&mut self, channel: u64, message: &ToNode) -> bool {
         let start = self.stream.len();
         let size = encode(channel, message, &mut self.stream);
-        let limit = if self.is_protocol_2 {
-            max_message_bytes_2(self.max_document_bytes)
-        } else {
-            max_message_bytes(self.max_document_bytes)
-        };
+        let limit = max_message_bytes(self.max_document_bytes);
         if size > limit {
             self.stream.truncate(start);
         }

@@ -25,11 +25,7 @@ use crate::document::format::decode_within;
 use crate::document::sketch::{Difference, Sketch};
 
 /// The name of the WebSocket subprotocol.
-pub const PROTOCOL: &str = "crdt-sync.1";
-
-/// The subprotocol that adds [`ToDevice::Replicas`], sketches and longer messages. Both ends prefer
-/// it to [`PROTOCOL`].
-pub const PROTOCOL_2: &str = "crdt-sync.2";
+pub const PROTOCOL: &str = "crdt-sync.2";
 
 /// The channel of the messages that concern no single document.
 pub const CONNECTION: u64 = 0;
@@ -81,7 +77,7 @@ pub enum Summary {
     None,
     /// The digest of the copy.
     Digest(Digest),
-    /// A sketch of a large digest. Only for [`PROTOCOL_2`].
+    /// A sketch of a large digest.
     Sketch(Sketch),
 }
 
@@ -152,9 +148,9 @@ pub enum ToDevice {
     /// The channel or the connection is closed.
     Closed(SyncError),
     /// Lists some of the cluster's replicas, each as a lasting key and its current incarnation. A
-    /// restored replica has a new incarnation. Only for [`PROTOCOL_2`].
+    /// restored replica has a new incarnation.
     Replicas(Vec<(u64, u64)>),
-    /// The first message of a connection that uses [`PROTOCOL_2`].
+    /// The first message of a connection. [`PROTOCOL`] requires a node to send it.
     Protocol2,
     /// Precedes the [`Opened`](Self::Opened) for a sketch, with the difference between the digests.
     /// After `None`, the channel is of no use, and the device opens another with a larger sketch.
@@ -201,20 +197,14 @@ pub fn object_id(name: &str) -> ObjectId {
     ObjectId(twox_hash::XxHash3_64::oneshot(name.as_bytes()))
 }
 
-/// Returns the size limit of a device's message in [`PROTOCOL`]. The limit exceeds that of a
-/// document, because a message can carry a saved file with appended changes, which can be several
-/// times as large as the document's current state.
+/// Returns the size limit of a device's message. The limit exceeds that of a document, because a
+/// message can carry a saved file with a full history and with appended changes.
 pub const fn max_message_bytes(max_document_bytes: usize) -> usize {
-    max_document_bytes
-        .saturating_mul(4)
+    let content_bytes = max_document_bytes.saturating_mul(4);
+    let history_bytes = history_limit(max_document_bytes).saturating_mul(2);
+    content_bytes
+        .saturating_add(history_bytes)
         .saturating_add(MAX_FRAME_BYTES)
-}
-
-/// Returns the size limit of a device's message in [`PROTOCOL_2`], which fits a saved file with a
-/// full history. Appended changes can double the size of such a file.
-pub const fn max_message_bytes_2(max_document_bytes: usize) -> usize {
-    let history_bytes = history_limit(max_document_bytes);
-    max_message_bytes(max_document_bytes).saturating_add(history_bytes.saturating_mul(2))
 }
 
 /// Appends a message to a stream, and returns its size in bytes without the length prefix.

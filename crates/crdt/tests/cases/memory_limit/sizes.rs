@@ -57,25 +57,6 @@ fn full_document_takes_scattered_removals_and_a_shorter_word_but_no_more_content
 }
 
 #[test]
-fn refusal_for_a_device_of_version_0_1_2_counts_the_history() {
-    let mut node = Node::new(1_000, usize::MAX);
-    let mut writer = book(|book| book.text().push_str("buy green tea"));
-    writer.change(|book| (0..300).for_each(|_| replace_word(book)));
-    node.send(&writer.missing_from(&Digest::default()).unwrap().0)
-        .unwrap();
-    node.cache.use_protocol_1(node.member);
-    let refused = node.send(&delta(&mut writer, |book| {
-        book.text().push_str(&letters(1_000));
-    }));
-    let Err(SyncError::TooLarge { size, .. }) = refused else {
-        panic!("the change is not refused for its size");
-    };
-    writer.change(|book| book.text().remove(13..100).unwrap());
-    let sizes = writer.encoded_sizes().unwrap();
-    assert!(((sizes.content_bytes + sizes.history_bytes) as u64) < size);
-}
-
-#[test]
 fn document_at_its_history_or_memory_limit_names_the_remedy_and_can_be_emptied() {
     for (memory, cause) in [
         (usize::MAX, "document history"),

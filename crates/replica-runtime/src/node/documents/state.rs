@@ -36,7 +36,6 @@ pub(crate) trait Recipient: Send + Sync {
 pub(crate) struct Application {
     pub(crate) open: Box<OpenRequest>,
     pub(crate) can_write: bool,
-    pub(crate) is_protocol_2: bool,
     pub(crate) budget: Budget,
 }
 
@@ -205,9 +204,6 @@ impl State {
             match digest {
                 Ok(digest) => {
                     self.cache.open(member, digest, application.can_write);
-                    if !application.is_protocol_2 {
-                        self.cache.use_protocol_1(member);
-                    }
                     let catch_up = catch_up.take();
                     let opening = Opening {
                         budget,

@@ -29,7 +29,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
             token: token.into(),
             name: self.link.name.clone(),
             shape: self.document.shape(),
-            digest: self.link.summarise(self.document.summary(), outbox),
+            digest: self.link.summarise(self.document.summary()),
         };
         let channel = outbox.last_channel + 1;
         let sent = open
@@ -260,21 +260,11 @@ impl<D: Syncable + ?Sized> Synced<D> {
             return Ok(());
         }
         let limit = outbox.max_document_bytes;
-        let size = self.limited_bytes(outbox);
-        if size <= limit {
-            let history_bytes = self.document.sizes().history_bytes;
-            SyncError::check_limit(HISTORY, history_bytes, history_limit(limit))?;
-        }
-        Err(SyncError::too_large(size, limit))
-    }
-
-    /// Measures what the node compares with its size limit. Version 0.1.2 counts the history too.
-    fn limited_bytes(&self, outbox: &Outbox) -> usize {
         let sizes = self.document.sizes();
-        if outbox.is_protocol_2 {
-            return sizes.content_bytes;
+        if sizes.content_bytes <= limit {
+            SyncError::check_limit(HISTORY, sizes.history_bytes, history_limit(limit))?;
         }
-        sizes.content_bytes.saturating_add(sizes.history_bytes)
+        Err(SyncError::too_large(sizes.content_bytes, limit))
     }
 
     /// Opens a new channel if the node may now take the changes.
@@ -288,7 +278,9 @@ impl<D: Syncable + ?Sized> Synced<D> {
             return;
         }
         let may_succeed = match link.error {
-            Some(SyncError::TooLarge { size, .. }) => (self.limited_bytes(outbox) as u64) < size,
+            Some(SyncError::TooLarge { size, .. }) => {
+                (self.document.sizes().content_bytes as u64) < size
+            }
             Some(SyncError::ReadOnly | SyncError::Withheld) => false,
             _ => checked.1 < link.edits,
         };

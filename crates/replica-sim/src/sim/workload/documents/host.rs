@@ -140,22 +140,16 @@ impl Host {
             self.cache.tick();
             self.ping();
         }
-        // Some processes stand for version 0.1.2, which is silent while it waits for a quorum.
-        let is_current = !(self.process + u64::from(self.node.0)).is_multiple_of(3);
-        if let Some(flight) = self.request.as_mut().filter(|it| now_ms >= it.ping_ms)
-            && is_current
-        {
+        if let Some(flight) = self.request.as_mut().filter(|it| now_ms >= it.ping_ms) {
             flight.ping_ms = now_ms + BUSY_MS;
             self.ping();
         }
         for connection in self.connections.iter_mut().filter(|it| !it.is_greeted) {
             connection.is_greeted = true;
             let replicas = ToDevice::Replicas(vec![(0, ledger.is_restored.into())]);
-            if is_current {
-                connection
-                    .socket
-                    .send_to_device(CONNECTION, &ToDevice::Protocol2);
-            }
+            connection
+                .socket
+                .send_to_device(CONNECTION, &ToDevice::Protocol2);
             connection.socket.send_to_device(CONNECTION, &PING);
             connection.socket.send_to_device(CONNECTION, &replicas);
         }
@@ -167,14 +161,13 @@ impl Host {
             }
         }
         self.take_reply(cluster, mail, ledger);
-        let is_paused = is_current && now_ms % PAUSE_MS.end >= PAUSE_MS.start;
+        let is_paused = now_ms % PAUSE_MS.end >= PAUSE_MS.start;
         self.cache.set_paused(is_paused);
         while let Some(output) = self.cache.poll().expect("the chunks are sound") {
             match output {
                 Output::Send(member, message) => self.send(member, message, cluster, ledger),
                 Output::Request(kind, operation) => {
-                    if is_current
-                        && kind == Request::Fetch
+                    if kind == Request::Fetch
                         && let Some(reply) = self.fetch_locally(cluster, &ledger.key(), &operation)
                     {
                         assert_eq!(self.cache.handle_reply(reply), Ok(()));
