@@ -32,8 +32,6 @@ export class Program {
 export class Cluster {
   ids = [1, 2, 3];
   running = new Map();
-  /** The program for the next nodes, in place of the current build. */
-  file;
 
   /** `ports` has three ports for devices, and then three for the nodes. */
   constructor(directory, origin, ports) {
@@ -50,7 +48,7 @@ export class Cluster {
   async start(ids = this.ids) {
     const starting = ids.map(async (id) => {
       const own = [this.directoryOf(id), id, this.addresses[id - 1], this.origin];
-      const node = new Program(["node", ...own, ...this.addresses.slice(3)], this.file);
+      const node = new Program(["node", ...own, ...this.addresses.slice(3)]);
       this.running.set(id, node);
       const line = await node.nextLine();
       if (line !== "ready") throw new Error(`node ${id}: ${line}`);

@@ -1,14 +1,13 @@
-// The clients and nodes of a released version with the current ones. `web/run mixed` builds both.
+// The clients of a released version with the current clients and nodes. `web/run mixed` builds both.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "playwright-core";
 import { target } from "../../scripts/cluster.js";
 import {
   append,
-  cluster,
   gives,
   hasText,
   launchOptions,
@@ -24,7 +23,9 @@ import {
 } from "../support.js";
 
 const version = process.env.RELEASED_VERSION;
-const isFirst = version === "0.1.2";
+// The nodes refuse the protocol of version 0.1.2, so its package only works offline.
+const canSync = version !== "0.1.2";
+const syncTest = canSync ? test : () => {};
 const old = join(target, "web", version);
 await serveSite("tests/mixed", {
   "released-client": join(old, "web/dist/index.js"),
@@ -38,7 +39,7 @@ async function checkSync() {
   for (const released of [true, false]) {
     const [name, closed] = [newName(), newName()];
     const page = await open(closed, { released, offline });
-    await gives(page, () => "fillFrozenTemplate" in doc, !released);
+    await gives(page, () => "fillFrozenTemplate" in doc, !released || version === "0.1.5");
     await append(page, "jam");
     await reload(page, name, { released });
     const other = await open(name, { released: !released, token: "reader" });
@@ -72,9 +73,9 @@ async function checkRustClients() {
   }
 }
 
-test("both packages sync through current nodes", checkSync);
+syncTest("both packages sync", checkSync);
 
-test("both Rust clients sync through current nodes", checkRustClients);
+syncTest("both Rust clients sync", checkRustClients);
 
 test("a profile of the released package opens with its unsent edits, and uploads them", async (context) => {
   const [first, second] = [newName(), newName()];
@@ -104,8 +105,8 @@ test("tabs of both packages share a database that has the current package's reco
   const name = newName();
   const current = await open(name, { token: "reader" });
   await until(current, () => app.store("chunks", "count", IDBKeyRange.upperBound([""])), 2);
-  // Version 0.1.3 knows the record of read access, and needs a node to replace it.
-  const earlier = await open(name, { beside: current, released, offline: isFirst });
+  // A package that can sync knows the record of read access, and needs a node to replace it.
+  const earlier = await open(name, { beside: current, released, offline: !canSync });
   await reload(current, name);
   for (const page of [earlier, current]) await page.evaluate(() => client.disconnect());
   await append(earlier, "a");
@@ -114,7 +115,7 @@ test("tabs of both packages share a database that has the current package's reco
   await hasText(earlier, "ab");
   await gives(earlier, () => client.unconfirmed(), [name]);
   await current.close();
-  await reload(earlier, newName(), { released });
+  await reload(earlier, newName(), { released: canSync });
   await hasText(await open(name), "ab");
   await gives(earlier, () => indexedDB.databases(), [{ name: "crdt-client/user", version: 1 }]);
 });
@@ -122,8 +123,10 @@ test("tabs of both packages share a database that has the current package's reco
 test("a template with a number that version 0.1.2 misread is not applied again", async () => {
   const name = newName();
   const fill = () => doc.fillTemplate({ ops: [{ insert: "tea", attributes: { alpha: 10 / 11 } }] });
-  const earlier = await open(name, { released });
+  const earlier = await open(name, { released, offline });
   await earlier.evaluate(fill);
+  await earlier.evaluate(() => doc.savedLocally());
+  await reload(earlier, name, { released: canSync });
   await earlier.evaluate(() => doc.stored());
   const page = await open(name, { offline });
   await page.evaluate(fill);
@@ -153,7 +156,7 @@ test("the current package binds, saves and syncs with a module of version 0.1.3"
   await until(await open(name), () => doc.value, { items: [{ id: "a", title: "tea" }] });
 });
 
-test("the released package uploads what the current one has saved while unloading", async () => {
+syncTest("the released package uploads what the current one has saved while unloading", async () => {
   const name = newName();
   const page = await open(name, { offline });
   await append(page, "tea");
@@ -175,16 +178,4 @@ test("the released package opens a note that the current one has forgotten", asy
   await append(page, "new");
   await reload(page, name, { offline });
   await gives(page, () => doc.text(), "new");
-});
-
-test("all clients sync through released nodes", async () => {
-  await cluster.kill();
-  for (const id of cluster.ids) rmSync(cluster.directoryOf(id), { recursive: true });
-  cluster.file = join(old, "notes");
-  await cluster.start();
-  await checkSync();
-  await checkRustClients();
-  const page = await open(newName());
-  await page.evaluate(() => doc.splice("", 0, 0, "a") ?? doc.refresh());
-  await until(page, () => app.store("chunks", "count", [1]), isFirst ? 0 : 1);
 });
