@@ -324,7 +324,7 @@ async fn document_edited_before_its_first_sync_is_loading_and_unconfirmed_after_
 }
 
 #[tokio::test]
-async fn file_of_another_id_and_format_is_imported_offline_and_only_once() -> TestResult {
+async fn file_of_another_id_is_imported_offline_and_only_once() -> TestResult {
     let cluster = cluster(1).await;
     let laptop = Laptop::new();
     let mut old = Document::<Note>::new()?;

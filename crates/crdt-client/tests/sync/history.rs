@@ -1,7 +1,7 @@
 //! Documents with a long history: their limits, their copies and their reconnections.
 
 use crdt::causal::Digest;
-use crdt::document::cluster::internal::{Summary, Syncable as _, ToDevice, ToNode};
+use crdt::document::cluster::internal::{Syncable as _, ToDevice, ToNode};
 use crdt::sequence::Expand;
 use crdt::view::View as _;
 use crdt::{Crdt, Edit, Json, OneOf, OrMap, RecordJson, RecordList, RichText, Text, Tree};
@@ -139,7 +139,8 @@ async fn copy_has_the_same_view_and_keeps_editable_texts() -> TestResult {
 }
 
 /// Opens a device's aged note after `replacements` through the node. Returns the bytes of both
-/// directions, and the number of attempts. Without sketches, the node gets the plain digest.
+/// directions, and the number of attempts. Without sketches, measures the first attempt with the
+/// plain digest in place of the sketch.
 fn reconnect(age: usize, replacements: usize, uses_sketches: bool) -> (usize, usize) {
     let mut other = blank::<RichNote>(u64::MAX);
     other.change(|it| it.body().push_str("tea"));
@@ -163,7 +164,7 @@ fn reconnect(age: usize, replacements: usize, uses_sketches: bool) -> (usize, us
     let mut attempts = 0;
     while let Some(ToNode::Open(mut open)) = sent.pop() {
         if !uses_sketches {
-            open.digest = Summary::from(device.note.borrow().document.summary());
+            open.digest = device.note.borrow().document.summary().into();
         }
         attempts += 1;
         bytes += frame(1, &ToNode::Open(open.clone())).len();
@@ -172,6 +173,9 @@ fn reconnect(age: usize, replacements: usize, uses_sketches: bool) -> (usize, us
         for (_, reply) in node.settle().unwrap() {
             bytes += frame(1, &reply).len();
             device.deliver(attempts + 1, &reply);
+        }
+        if !uses_sketches {
+            return (bytes, attempts as usize);
         }
         sent = device.sent();
     }

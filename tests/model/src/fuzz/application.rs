@@ -2,6 +2,9 @@
 
 use arbitrary::{Arbitrary as _, Unstructured};
 use crdt::causal::CausalContext;
+use crdt::document::DocumentError;
+use crdt::document::cluster::internal::Syncable as _;
+use crdt::encoding::Shape as _;
 use crdt::laws::{
     Choices, Generate, Generated, Script, check_delta, check_lattice, check_script, reached_states,
 };
@@ -116,14 +119,21 @@ fn check_document(rounds: usize, damage: &Damage) {
     let mut choices = Choices::new(rounds as u64);
     for round in 0..rounds.min(8) {
         a.change(|cards| List::generate(cards, &mut choices));
-        let before = b.clone();
         let file = a.save().expect("a small document can be saved");
         let open = |file: &[u8]| Document::<List<Card>>::open_with_random(file, u64::MAX);
         assert_eq!(*open(&file).expect("a saved document opens"), *a);
         let _refused_or_opened = open(&resealed(file, damage));
-        if let Some(message) = a.sync_message("peer").expect("a small message encodes") {
-            // The first rounds establish the link, so that later messages carry deltas.
-            let message = if round < 3 {
+        let _refused_or_opened = open(&damaged_compatible_file(&a, damage));
+
+        // On a new link, the third message is a frame with a digest and the changes.
+        a.forget_peer("peer");
+        b.forget_peer("peer");
+        let _refused_or_received = b.receive_all("peer", next_message(&mut a));
+        let _refused_or_received = a.receive_all("peer", next_message(&mut b));
+        let before = b.clone();
+        if let Some(message) = next_message(&mut a) {
+            // The first rounds give both documents contents.
+            let message = if round < 3 || !message.starts_with(b"CRDT") {
                 message
             } else {
                 resealed(message, damage)
@@ -136,6 +146,13 @@ fn check_document(rounds: usize, damage: &Damage) {
     }
 }
 
+fn next_message(document: &mut Document<List<Card>>) -> Option<Vec<u8>> {
+    match document.sync_message("peer") {
+        Err(DocumentError::RefusedByPeer { .. }) => None,
+        message => message.expect("a small message encodes"),
+    }
+}
+
 fn damaged(mut bytes: Vec<u8>, damage: &Damage) -> Vec<u8> {
     for &(position, value) in damage {
         let position = usize::from(position) % bytes.len();
@@ -144,13 +161,23 @@ fn damaged(mut bytes: Vec<u8>, damage: &Damage) -> Vec<u8> {
     bytes
 }
 
-/// Damages the payload of an envelope, and replaces its checksum.
-fn resealed(mut envelope: Vec<u8>, damage: &Damage) -> Vec<u8> {
-    const VERSION_END: usize = 5;
-    const HEADER: usize = 11;
-    envelope.truncate(envelope.len() - 4);
-    let payload = damaged(envelope.split_off(HEADER), damage);
-    envelope.extend(payload);
-    envelope.extend(crc32fast::hash(&envelope[VERSION_END..]).to_le_bytes());
-    envelope
+/// Damages the payload of a frame, and replaces its checksum.
+fn resealed(mut frame: Vec<u8>, damage: &Damage) -> Vec<u8> {
+    const HEADER: usize = 18;
+    frame.truncate(frame.len() - 4);
+    let payload = damaged(frame.split_off(HEADER), damage);
+    frame.extend(&payload);
+    frame.extend(crc32fast::hash(&payload).to_le_bytes());
+    frame
+}
+
+/// Returns a file in the compatible format, with a damaged payload and a valid checksum.
+fn damaged_compatible_file(document: &Document<List<Card>>, damage: &Damage) -> Vec<u8> {
+    let digest = document.summary().expect("a document has a digest");
+    let contents = (document.id(), &**document, digest.context());
+    let payload = postcard::to_stdvec(&contents).expect("states encode");
+    let shape = Causal::<List<Card>>::SHAPE.to_le_bytes();
+    let body = [&[0x60, 0][..], &shape, &damaged(payload, damage)].concat();
+    let checksum = crc32fast::hash(&body).to_le_bytes();
+    [&b"CRDT\x03"[..], &body, &checksum].concat()
 }

@@ -35,7 +35,7 @@ fn patches(note: &mut Doc<Text>, unit: Unit) -> Value {
 fn file_in_the_compatible_format_opens_with_undo() {
     let mut old = Document::<Text>::new().unwrap();
     old.change(|text| text.push_str("tea"));
-    let mut note = Doc::<Text>::open(&old.save().unwrap()).unwrap();
+    let mut note = Doc::<Text>::open(&crate::compatible::save(&old)).unwrap();
     assert!(!note.can_undo());
     note.change(|text| text.remove(..)).unwrap();
     assert!(note.can_undo() && note.undo() && note.can_redo());

@@ -299,7 +299,7 @@ fn deepest_value_is_saved_in_both_formats_and_a_deeper_one_is_refused() {
         let deepest = (1..32).fold(json!(1), |value, _| wrap(value));
         let mut plain = Document::<RecordJson>::new().unwrap();
         plain.change(|it| it.set("/a", &deepest)).unwrap();
-        let mut doc = Doc::<RecordJson>::open(&plain.save().unwrap()).unwrap();
+        let mut doc = Doc::<RecordJson>::open(&crate::compatible::save(&plain)).unwrap();
         let reopened = Doc::<RecordJson>::open(&doc.save().unwrap()).unwrap();
         assert_eq!(reopened.get("/a").as_ref(), Some(&deepest));
         let refused = doc.change(|it| it.set("/a", &wrap(deepest)));

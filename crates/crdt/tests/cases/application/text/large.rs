@@ -5,7 +5,6 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use crdt::causal::{CausalContext, Dot, DotStore as _};
-use crdt::encoding::Shape as _;
 use crdt::laws::Choices;
 use crdt::sequence::{Bias, Unit};
 use crdt::undo::History;
