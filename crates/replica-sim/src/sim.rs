@@ -20,9 +20,8 @@
 //! [`Shipped`] simulates a [`System`] or a [`Feature`], with or without layout changes, on nodes
 //! that run as they are deployed. [`Simulation::shipped`] gives you such nodes for a test of your own.
 //!
-//! The simulator also covers a rolling upgrade from version 0.1.0. The nodes of [`run_seed`] are
-//! not [upgraded](replica_proto::protocol::Node::handle_upgraded). [`Feature::record_seed`] and
-//! [`record_layout_seed`] upgrade their nodes at the start or during the run.
+//! [`run_seed`], [`Feature::record_seed`] and [`record_layout_seed`] run nodes with the default
+//! options of the protocol instead, as a driver of your own does.
 //!
 //! ```
 //! use replica::sim::{SimConfig, Simulation};

@@ -48,14 +48,13 @@ struct Options {
     /// them.
     #[arg(long)]
     layouts: bool,
-    /// Start the nodes in the mode of version 0.1.0. Only runs with --feature or --layouts upgrade
-    /// them. By default, nodes run as those of a new cluster do:
-    /// upgraded, with batched writes and hedged reads.
+    /// Run the nodes with the protocol's default options, as a driver of your own does. By default,
+    /// nodes run as deployed ones do, with batched writes, hedged reads and a layout.
     #[arg(long)]
-    legacy: bool,
+    plain: bool,
     /// Limit the rates and queues of the links and nodes in every run. By default, one seed in four
     /// of a store has such limits.
-    #[arg(long, conflicts_with = "legacy")]
+    #[arg(long, conflicts_with = "plain")]
     limited: bool,
     /// The range of seeds to run, as FROM..TO. TO is excluded.
     #[arg(long, default_value = "0..100", value_parser = parse_range)]
@@ -171,7 +170,7 @@ fn summarise(campaign: &Campaign, options: &Options, reports: &[Report], violati
         ""
     };
     let seeds = &options.seeds;
-    let mode = if options.legacy { " (legacy)" } else { "" };
+    let mode = if options.plain { " (plain)" } else { "" };
     say(&format_args!(
         "{workload}{layouts}{mode}, seeds {seeds:?}: {violations} violations"
     ));
@@ -186,7 +185,7 @@ fn record(seed: u64, campaign: &Campaign, options: &Options) -> (Report, Option<
         system,
         ..campaign.clone()
     };
-    if !options.legacy {
+    if !options.plain {
         let mut shipped = Shipped::new(campaign);
         shipped.feature = feature;
         shipped.layouts = options.layouts;

@@ -236,7 +236,6 @@ fn told<P: StorePolicy>(message: &replica::protocol::MessageOf<P>, write: &Opera
     let serving = Node::<P>::bootstrap(config.clone(), 1, now(0));
     let recovering = Node::<P>::recover(config, 2, now(0));
     for mut node in [serving, recovering].map(|node| node.expect("a valid configuration")) {
-        node.handle_upgraded();
         let request = StoreRequest::new(Bytes::from_static(b"key"), write.clone());
         let request = P::request(request.at(Level::One));
         node.handle_request(RequestId(1), request, now(1));

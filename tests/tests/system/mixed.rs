@@ -23,7 +23,6 @@ impl Subject for Library {
     fn start(config: Config, start: Start, random: u64, now: Now) -> Self {
         let node = Node::open(config, start, |_| None, random, now);
         let mut node = node.expect("a valid configuration");
-        node.handle_upgraded();
         node.batch_writes(true);
         node.collect_pushes(true);
         node.hedge_reads(true);

@@ -118,7 +118,6 @@ impl Group {
             let mut replica: Partition =
                 Partition::bootstrap(config, u64::from(node), Now::default())
                     .expect("the configuration is valid");
-            replica.handle_upgraded();
             replica
         };
         Self {

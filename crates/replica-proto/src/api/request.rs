@@ -92,8 +92,7 @@ pub enum Level {
     /// `Sloppy`.
     ///
     /// This level requires [`ClockKind::Caller`](crate::api::ClockKind::Caller). The timestamp
-    /// makes each write idempotent, so the request must not have an idempotency key. In a cluster
-    /// of several processes, upgrade every node from 0.1.0 before you use this level.
+    /// makes each write idempotent, so the request must not have an idempotency key.
     #[doc(alias = "sloppy quorum", alias = "hinted handoff")]
     Sloppy,
 }
@@ -132,8 +131,7 @@ pub enum Command<W = LwwWrite> {
     /// Executes an operation at the coordinator, and returns the operation's reply in
     /// [`Outcome::Executed`].
     ///
-    /// The request cannot have an idempotency key or use [`Level::Sloppy`]. It fails until
-    /// [all nodes are upgraded](crate::protocol::Partition::handle_upgraded) from version 0.1.0.
+    /// The request cannot have an idempotency key or use [`Level::Sloppy`].
     Execute {
         /// The key to read or write.
         key: Bytes,

@@ -76,7 +76,6 @@ pub(crate) struct LayoutAgent {
     is_lost: bool,
     /// Whether the storage has the marker [`UNCONFIRMED`].
     is_marked: bool,
-    is_upgraded: bool,
     has_failed: bool,
     store: Store,
     plans: Plans,
@@ -108,7 +107,7 @@ impl LayoutMessage {
 
 impl LayoutAgent {
     /// Starts with the layout in `storage`, or with layout 0. The caller must have checked
-    /// `config`.
+    /// `config`, and must call [`start`](Self::start) next.
     pub(crate) fn open(
         config: &Config,
         start: Start,
@@ -121,7 +120,7 @@ impl LayoutAgent {
             .map(|s| read_layout(s, config))
             .transpose()?
             .unwrap_or_default();
-        let is_upgraded = stored.is_some();
+        let has_layout = stored.is_some();
         let is_lost = stored.is_none() || is_marked;
         let is_doubted = match start {
             Start::Bootstrap => false,
@@ -129,11 +128,12 @@ impl LayoutAgent {
             Start::Recover => true,
         };
         let layout = stored.unwrap_or_else(|| Layout::first(config));
-        // Version 0.1.0 never replies, and needs three nodes. A sole member has no node to ask, and
-        // its stored layout is old only if the cluster grew just before the crash.
-        let may_be_released = layout.version() == 0 && config.nodes >= 3;
+        // A member that stays down must not stop the recovery of a node in a cluster whose layout
+        // has never changed. A sole member has no node to ask, and its stored layout is old only if
+        // the cluster grew just before the crash.
+        let may_lack_member = layout.version() == 0 && config.nodes >= 3;
         let is_alone = !is_lost && layout.members().count() == 1;
-        let patience_ms = (may_be_released || is_alone).then_some(config.restart_patience_ms);
+        let patience_ms = (may_lack_member || is_alone).then_some(config.restart_patience_ms);
         let doubt_ends_ms = patience_ms.map(|ms| now.elapsed_ms.saturating_add(ms));
         let mut store = Store::new(config, random);
         if let Some(storage) = storage {
@@ -145,13 +145,12 @@ impl LayoutAgent {
                 now,
             )?;
         }
-        let mut agent = Self {
+        Ok(Self {
             config: config.clone(),
             known: Known::new(Arc::new(layout), is_doubted),
-            is_unsaved: false,
+            is_unsaved: !has_layout && store.partition.is_none(),
             is_lost,
             is_marked,
-            is_upgraded: is_upgraded || store.partition.is_some(),
             has_failed: false,
             store,
             plans: Plans::default(),
@@ -163,9 +162,7 @@ impl LayoutAgent {
             next_tick_ms: now.elapsed_ms,
             last_told: config.node,
             outputs: Vec::new(),
-        };
-        agent.follow(false, now);
-        Ok(agent)
+        })
     }
 
     pub(crate) const fn known(&self) -> &Known {
@@ -182,16 +179,10 @@ impl LayoutAgent {
         self.store.partition.as_ref()
     }
 
-    /// Returns whether no node runs version 0.1.0. Until then the agent sends and stores nothing.
-    pub(crate) const fn is_upgraded(&self) -> bool {
-        self.is_upgraded
-    }
-
     /// Returns when the owner must next call [`handle_timeout`](Self::handle_timeout).
     pub(crate) fn deadline(&self) -> Option<u64> {
-        let ticks = !self.has_failed && (self.is_upgraded || self.known.is_doubted);
         let due = [
-            ticks.then_some(self.next_tick_ms),
+            (!self.has_failed).then_some(self.next_tick_ms),
             self.store.deadline(),
             self.plans.deadline(),
             self.report_due_ms(),
@@ -199,20 +190,18 @@ impl LayoutAgent {
         due.into_iter().flatten().min()
     }
 
-    /// Starts to take part, because no node runs version 0.1.0.
+    /// Takes this node's seat in the partition of the layout key.
     ///
-    /// `has_data` says that the node has had its data since before the upgrade. No layout was
-    /// written until then, so the node's replica of the layout key starts empty and whole.
-    pub(crate) fn handle_upgraded(&mut self, has_data: bool, now: Now) {
-        if !std::mem::replace(&mut self.is_upgraded, true) {
-            self.is_unsaved = true;
-            self.known.is_doubted &= !has_data;
-            self.follow(has_data, now);
-        }
+    /// `is_new` says that the node cannot have stored a layout before. If the storage has none
+    /// either, the node's replica of the key starts empty and whole, and does not recover.
+    pub(crate) fn start(&mut self, is_new: bool, now: Now) {
+        let is_new = is_new && self.is_unsaved;
+        self.known.is_doubted &= !is_new;
+        self.follow(is_new, now);
     }
 
     pub(crate) fn handle_message(&mut self, from: NodeId, message: LayoutMessage, now: Now) {
-        if self.has_failed || !self.is_upgraded || !(1..=MAX_NODES).contains(&from.0) {
+        if self.has_failed || !(1..=MAX_NODES).contains(&from.0) {
             return;
         }
         match message.0 {
@@ -294,7 +283,7 @@ impl LayoutAgent {
                 .any(|it| it.replication_factor == 1)
         };
         let needs_marker = self.is_lost && self.known.is_doubted && has_sole_replica();
-        let may_store = self.config.durable && self.is_upgraded && !self.has_failed;
+        let may_store = self.config.durable && !self.has_failed;
         let mut save = |name: &[u8], value| {
             let row = (Table::Meta, name.to_vec(), value);
             batch.get_or_insert_default().changes.push(row);
@@ -333,7 +322,7 @@ impl LayoutAgent {
     /// Makes the replica of the layout key follow the layout.
     fn follow(&mut self, is_new: bool, now: Now) {
         let placing = self.known.placing(PartitionId::LAYOUT, &self.unreachable);
-        if let Some(placing) = placing.filter(|_| self.is_upgraded) {
+        if let Some(placing) = placing {
             self.store.follow(placing, is_new, now);
         }
     }
@@ -367,7 +356,7 @@ impl LayoutAgent {
     }
 
     fn send(&mut self, to: NodeId, content: Content) {
-        if self.is_upgraded && !self.has_failed && to != self.config.node {
+        if !self.has_failed && to != self.config.node {
             self.outputs.push((to, LayoutMessage(content)));
         }
     }

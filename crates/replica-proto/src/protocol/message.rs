@@ -213,9 +213,6 @@ pub enum Message<C = StoredCell> {
     ///
     /// A replica that has seen the events in `requires` treats the message like a
     /// [`Message::Write`]. Any other replica replies with [`Message::DeltaRefused`].
-    ///
-    /// This variant and all later ones are sent only once
-    /// [all nodes are upgraded](crate::protocol::Partition::handle_upgraded).
     Delta {
         /// The dot that identifies the write to acknowledge.
         dot: Dot,
@@ -352,8 +349,7 @@ pub enum Message<C = StoredCell> {
         /// The number of dots.
         count: u8,
     },
-    /// Up to 64 [`Message::Repair`]s. Only `replica-runtime` and `replicad` send this message, and
-    /// only to a peer that runs version 0.1.5 or later.
+    /// Up to 64 [`Message::Repair`]s. Only `replica-runtime` and `replicad` send this message.
     Repairs {
         /// The delta of each key. A delta also covers the writes that its value has replaced.
         listings: Vec<StoreListing<C>>,
@@ -452,27 +448,6 @@ impl<C> Message<C> {
             Self::Hint(hint) => hint.listing().map_or(&[], std::slice::from_ref),
             _ => &[],
         }
-    }
-
-    /// Returns whether a replica sends this kind of message only after its driver has reported that
-    /// [no node runs release 0.1.0](crate::protocol::Partition::handle_upgraded) of this crate.
-    ///
-    /// Returns `false` for `Message::Hint`, although release 0.1.0 cannot read that message either.
-    pub const fn needs_upgrade(&self) -> bool {
-        matches!(
-            self,
-            Self::Delta { .. }
-                | Self::DeltaRefused { .. }
-                | Self::ReadSince { .. }
-                | Self::Prepare { .. }
-                | Self::Refused { .. }
-                | Self::Fenced { .. }
-                | Self::ExtendedSyncAnswer { .. }
-                | Self::Handover { .. }
-                | Self::Writes { .. }
-                | Self::Acknowledgements { .. }
-                | Self::Repairs { .. }
-        )
     }
 
     /// Returns whether the message carries new writes that the receiver has not asked for.

@@ -249,7 +249,7 @@ impl<P: Policy> Node<P> {
     /// Moves each partition's pending state changes to the end of `persist`, so that a driver can
     /// reuse one buffer. See [`Partition::take_batch`].
     pub fn take_batches(&mut self, persist: &mut Vec<(PartitionId, WriteBatch)>) {
-        // The layout goes first: an upgraded partition without it means that it was lost.
+        // The layout goes first: a partition in the current format without it means that it was lost.
         let layout = self.agent_mut().and_then(|agent| agent.take_batch());
         persist.extend(layout.map(|batch| (PartitionId::LAYOUT, batch)));
         let layouts = self.layouts.as_mut();
@@ -267,17 +267,11 @@ impl<P: Policy> Node<P> {
     /// are durable.
     pub fn take_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         let first = outputs.len();
-        if self.is_upgraded() {
-            let mut produced = std::mem::take(&mut self.produced);
-            self.take_full_outputs(&mut produced);
-            self.links.pass(&mut produced, self.now.elapsed_ms, outputs);
-            produced.shrink_to(KEPT_OUTPUTS);
-            self.produced = produced;
-        } else {
-            self.take_full_outputs(outputs);
-            self.links
-                .pass(&mut Vec::new(), self.now.elapsed_ms, outputs);
-        }
+        let mut produced = std::mem::take(&mut self.produced);
+        self.take_full_outputs(&mut produced);
+        self.links.pass(&mut produced, self.now.elapsed_ms, outputs);
+        produced.shrink_to(KEPT_OUTPUTS);
+        self.produced = produced;
         self.abbreviate(&mut outputs[first..]);
         self.abbreviate_gossip(outputs, first);
     }
@@ -363,9 +357,6 @@ impl<P: Policy> Node<P> {
             return self.handle_signal(from, signal, now);
         }
         self.links.note_message(from);
-        if self.layouts.is_some() && !self.has_active_layout() && message.needs_upgrade() {
-            self.handle_upgraded();
-        }
         if !self.expand(from, &mut message) {
             return;
         }
@@ -441,7 +432,7 @@ impl<P: Policy> Node<P> {
         self.forwards.set_reachable(node, reachable);
         self.baselines.forget(node);
         self.links.reset(node);
-        if reachable && self.is_upgraded() {
+        if reachable {
             self.links.greet(node, now.elapsed_ms, &mut self.outputs);
         }
         if !reachable {
@@ -505,25 +496,6 @@ impl<P: Policy> Node<P> {
         for partition in self.partitions.values_mut() {
             partition.handle_horizon(horizon, now);
         }
-    }
-
-    /// Reports to all partitions that no node runs release 0.1.0 of this crate, so that they may
-    /// use newer message and storage formats. See [`Partition::handle_upgraded`].
-    pub fn handle_upgraded(&mut self) {
-        self.upgrade(self.partitions.values().any(Partition::is_whole));
-    }
-
-    /// Returns whether this node knows that [all nodes are upgraded](Self::handle_upgraded).
-    pub fn is_upgraded(&self) -> bool {
-        match &self.layouts {
-            Some(layouts) => layouts.is_upgraded,
-            None => self.partitions.values().any(Partition::is_upgraded),
-        }
-    }
-
-    /// Returns whether the node has a layout that can change, and all nodes are upgraded.
-    fn has_active_layout(&self) -> bool {
-        self.layouts.as_ref().is_some_and(|l| l.is_upgraded)
     }
 
     fn send(&mut self, to: NodeId, message: MessageOf<P>) {

@@ -121,6 +121,8 @@ pub struct Partition<P: Policy = Lww> {
     gc: TombstoneGc,
     // `P::Cell` would add a bound to the derived `Debug`.
     switch: Switch<<P as Policy>::Cell>,
+    /// Whether the state was read from a format that is older than layouts.
+    predates_layouts: bool,
 }
 
 /// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends
@@ -316,20 +318,6 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Reports that no node of the cluster runs version 0.1.0 of this crate, or ever will again.
-    ///
-    /// Until this call, the partition sends and stores only data that version 0.1.0 can read,
-    /// unless a client uses [`Level::Sloppy`](crate::api::Level::Sloppy). Afterwards the partition
-    /// accepts [`Command::Execute`](crate::api::Command::Execute), and replicates and stores
-    /// changes to large values as deltas. The setting is durable, and version 0.1.0 cannot open the
-    /// storage again.
-    ///
-    /// A driver whose nodes have never run version 0.1.0 calls this method at every start.
-    #[doc(alias = "rolling upgrade")]
-    pub fn handle_upgraded(&mut self) {
-        self.cx.local.upgrade();
-    }
-
     /// Processes a message that the driver received from the peer `from`.
     pub fn handle_message(&mut self, from: NodeId, envelope: Envelope<P::Cell>, now: Now) {
         self.cx.now = now;
@@ -346,9 +334,6 @@ impl<P: Policy> Partition<P> {
         if !self.admit(from, &envelope) {
             self.cx.counters.fenced_messages += 1;
             return;
-        }
-        if envelope.message.needs_upgrade() {
-            self.handle_upgraded();
         }
         self.dispatch(from, envelope);
         self.check_reconciled();

@@ -51,12 +51,6 @@ pub enum JoinError {
         /// The reason.
         reason: String,
     },
-    /// A node of the cluster may still run version 0.1.0.
-    #[error(
-        "nodes can join only after every member has been upgraded from version 0.1.0 and has \
-         connected to the others"
-    )]
-    NotUpgraded,
     /// The member has not joined a cluster or loaded its data yet, or it has stopped.
     #[error("the member is not running in a cluster; try again later, or ask another member")]
     NotReady,
@@ -124,7 +118,7 @@ impl JoinError {
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Unreachable { .. } | Self::NotUpgraded | Self::NotReady | Self::InUse(_)
+            Self::Unreachable { .. } | Self::NotReady | Self::InUse(_)
         )
     }
 }

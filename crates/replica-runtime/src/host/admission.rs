@@ -328,7 +328,6 @@ mod tests {
         let config = replica::Config::new(NodeId(1), 3);
         let now = Now::default();
         let mut node = Node::<Register>::bootstrap(config, 1, now).expect("valid");
-        node.handle_upgraded();
         let steps = [Step::Get, Step::delete(), Step::increment(1)];
         let accepted = (1..).zip(steps).map(|(id, step)| {
             let command = RegisterWrite::from(step).into_command("k");
@@ -368,7 +367,6 @@ mod tests {
         let mut nodes = [1, 2].map(|id| {
             let config = replica::Config::new(NodeId(id), 3);
             let mut node = Node::<Register>::bootstrap(config, id.into(), now).expect("valid");
-            node.handle_upgraded();
             node.handle_reachable(NodeId(3), false, now);
             let put = RegisterWrite::put_with_ttl("v", 45_000).into_command(id.to_string());
             node.handle_request(RequestId(1), Request::new(put, replica::Level::One), now);

@@ -40,8 +40,6 @@ pub enum Signal {
     /// Process the requests and messages that are already queued, close the store and end the event
     /// loop.
     Stop,
-    /// No node runs version 0.1.0 any more. See [`replica::Node::handle_upgraded`].
-    Upgraded,
     /// Start or stop gossiping with a node. See [`replica::Node::handle_gossip_peer`].
     GossipPeer(NodeId, bool),
     /// A peer's message is arriving slowly. See [`replica::Node::handle_receiving`].
@@ -101,7 +99,6 @@ pub(super) struct Health {
     has_failed: AtomicBool,
     pub(super) storage_failure: OnceLock<StorageError>,
     is_awaited: AtomicBool,
-    is_upgraded: AtomicBool,
     layout: watch::Sender<Option<Arc<Layout>>>,
     pub(super) is_disk_full: AtomicBool,
     pub(super) is_disk_stalled: AtomicBool,
@@ -119,9 +116,6 @@ impl Health {
             worst(machine.keyspaces().map(Keyspace::state))
         };
         let leader = leader(machine);
-        if !self.is_upgraded.load(Relaxed) {
-            self.is_upgraded.store(leader.is_upgraded(), Relaxed);
-        }
         if let Some(layout) = leader.layout().filter(|_| !has_failed) {
             let is_known = |known: &Arc<Layout>| Arc::ptr_eq(known, layout);
             if !self.layout.borrow().as_ref().is_some_and(is_known) {
@@ -223,10 +217,6 @@ impl Control {
 
     pub(super) fn disk_operations(&self) -> u64 {
         self.health.disk_operations.load(Relaxed)
-    }
-
-    pub(super) fn is_upgraded(&self) -> bool {
-        self.health.is_upgraded.load(Relaxed)
     }
 
     /// Prepares a shutdown: asks the peers to forward their requests to other nodes, and waits

@@ -129,7 +129,7 @@ impl Host {
     /// data, `cluster` is the ID of the cluster that the data belongs to. Changes nothing.
     ///
     /// # Errors
-    /// Fails if this node is not running, if a member may still run version 0.1.0, if `cluster` is
+    /// Fails if this node is not running,  if `cluster` is
     /// not this cluster, or if the ID `node` is invalid, was removed or belongs to a running node.
     pub fn invite(
         &self,
@@ -147,9 +147,6 @@ impl Host {
             LayoutError::NotRunning => JoinError::NotReady,
             _ => JoinError::Fixed,
         })?;
-        if !control.is_upgraded() && layout.version() == 0 {
-            return Err(JoinError::NotUpgraded);
-        }
         if !(1..=MAX_NODES).contains(&node.0) {
             return Err(JoinError::InvalidId(node));
         }

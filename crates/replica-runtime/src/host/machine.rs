@@ -186,12 +186,6 @@ pub trait Keyspace {
     /// Returns the nodes whose clocks are too far ahead, and by how many milliseconds.
     fn clocks_ahead(&self) -> BTreeMap<NodeId, u64>;
 
-    /// Returns whether this node knows that no node runs version 0.1.0. See
-    /// [`replica::Node::is_upgraded`].
-    fn is_upgraded(&self) -> bool {
-        false
-    }
-
     /// Returns the current layout. The default is `None`, which means that the layout is fixed.
     fn layout(&self) -> Option<&Arc<Layout>> {
         None
@@ -227,7 +221,6 @@ impl<P: Policy> Keyspace for Node<P> {
             Signal::AcceptLoss => self.handle_accept_loss(now),
             Signal::RaiseHorizon(horizon) => self.handle_horizon(horizon, now),
             Signal::Leave => self.handle_leave(),
-            Signal::Upgraded => self.handle_upgraded(),
             Signal::GossipPeer(node, is_peer) => self.handle_gossip_peer(node, is_peer),
             Signal::Receiving(from) => self.handle_receiving(from, now),
             Signal::Save | Signal::Stop => {}
@@ -282,10 +275,6 @@ impl<P: Policy> Keyspace for Node<P> {
         self.partitions()
             .flat_map(|(_, partition)| partition.clocks_ahead())
             .collect()
-    }
-
-    fn is_upgraded(&self) -> bool {
-        self.is_upgraded()
     }
 
     fn layout(&self) -> Option<&Arc<Layout>> {

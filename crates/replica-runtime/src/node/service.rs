@@ -173,9 +173,7 @@ impl<P: Policy> Service for NodeService<P> {
             ..self.config.clone()
         };
         let build = |source: &Source<'_>| {
-            let mut node = source.node(SPACE, &config)?;
-            // No release of this crate has the protocol of version 0.1.0.
-            node.handle_upgraded();
+            let node = source.node(SPACE, &config)?;
             Ok(Single::new(node, Arc::clone(&self.changes)))
         };
         let (machine, disk) = host::load(|build| home.open(build), build)?;

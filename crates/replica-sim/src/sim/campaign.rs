@@ -78,8 +78,7 @@ impl Default for Campaign {
 /// The run builds a random cluster, applies random operations and faults, ends all faults, and then
 /// checks the store's guarantees. A panic during the run is reported as a violation.
 ///
-/// The nodes use no feature that needs an upgrade from release 0.1.0, because the run does not call
-/// [`handle_upgraded`](replica_proto::protocol::Node::handle_upgraded). Use
+/// The nodes have a fixed layout and the protocol's default options. Use
 /// [`Shipped`](super::Shipped) to run them with the protocol options of deployed nodes.
 pub fn run_seed(seed: u64, campaign: &Campaign) -> Report {
     record_seed(seed, campaign).0

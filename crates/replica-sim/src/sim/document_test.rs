@@ -261,7 +261,7 @@ fn kind(violation: &str) -> String {
 /// Describes a step, unless the devices describe what it makes them do.
 fn describe(step: &Step) -> Option<String> {
     match step {
-        Step::Write { .. } | Step::WriteOne { .. } | Step::Read { .. } | Step::UpgradeAll => None,
+        Step::Write { .. } | Step::WriteOne { .. } | Step::Read { .. } => None,
         Step::Run { ms } => Some(format!("{ms} ms pass")),
         Step::Fail(node) => Some(format!("node {} crashes", node.0)),
         Step::Restart(node) => Some(format!("node {} restarts", node.0)),

@@ -1,4 +1,4 @@
-//! Random runs of the features that need upgraded nodes.
+//! Random runs of single features of the protocol.
 
 use std::fmt;
 
@@ -10,15 +10,14 @@ use super::schedule::Schedule;
 use super::swarm::{Faults, draw};
 use super::system::System;
 
-/// A feature to simulate, which selects the client workload and the guarantees to check. Each
-/// feature needs [upgraded](replica_proto::protocol::Node::handle_upgraded) nodes: nodes that have
-/// been told that no node runs version 0.1.0.
+/// A feature to simulate, which selects the client workload and the guarantees to check.
 ///
 /// Runs inject the same kinds of fault as [`run_seed`](super::run_seed). They have three or five
-/// replicas of each key, and nodes that forward requests. In a third of the runs, the nodes are
-/// upgraded one by one while clients use them. Unless the feature's documentation says otherwise, a
-/// run ends by removing all keys. No replica may then keep any entry, tombstone or other state of
-/// those keys. In a run without faults, every request must succeed, with one exception: a plain
+/// replicas of each key, and nodes that forward requests. Unless the feature's documentation says
+/// otherwise, a run ends by removing all keys. No replica may then keep any entry, tombstone or
+/// other state of those keys.
+///
+/// In a run without faults, every request must succeed, with one exception: a plain
 /// write at level `Linearizable` may fail with `Preempted` because of a concurrent atomic
 /// operation.
 ///

@@ -101,7 +101,7 @@ impl Mints {
                 let written = replica.map().get(key).and_then(|c| P::written(c, dot));
                 let written = written.or_else(|| sent(outputs, key, dot));
                 let Some((timestamp, value)) = written else {
-                    if state.is_upgraded() && node.owners(partition).len() == 1 {
+                    if node.owners(partition).len() == 1 {
                         self.unseen.insert(dot, at_ms);
                     }
                     continue;

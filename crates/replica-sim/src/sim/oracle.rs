@@ -51,8 +51,8 @@ pub trait Oracle<P: Policy + ?Sized>: Default + Debug {
         P: Sized;
 
     /// Records that a replica has sent the write `dot` of `key`. The simulator calls this method
-    /// before [`note_minted`](Self::note_minted) for an upgraded node, which may issue writes and
-    /// trim them from its log in one step. The default implementation does nothing.
+    /// before [`note_minted`](Self::note_minted), because a node may issue writes and trim them
+    /// from its log in one step. The default implementation does nothing.
     fn note_sent(&mut self, _dot: Dot, _key: &Bytes) {}
 
     /// Checks one replica against the model.
@@ -127,8 +127,8 @@ impl Simulated for Lww {
 #[derive(Debug, Default)]
 pub struct LwwOracle {
     by_key: BTreeMap<Bytes, Vec<LwwEntry<Bytes>>>,
-    /// The writes that their writer replaced in the same step, until a replica holds them. An
-    /// upgraded node executes the requests that waited for a layout change in one step.
+    /// The writes that their writer replaced in the same step, until a replica holds them. A
+    /// node executes the requests that waited for a layout change in one step.
     unseen: BTreeMap<Dot, Bytes>,
     minted: Minted,
 }
@@ -142,7 +142,7 @@ impl Oracle<Lww> for LwwOracle {
                 let is_later = live > *dot && news.iter().any(|(new, _)| *new == live);
                 // A replica that enters an epoch handles the writes that waited for it in that step.
                 let is_foreign = live.replica != dot.replica && partition.epoch() > 0;
-                live == *dot || is_foreign || (is_later && partition.is_upgraded())
+                live == *dot || is_foreign || is_later
             };
             if !live(key).is_some_and(|entry| is_enough(entry.dot)) {
                 return Err(format!(
@@ -266,7 +266,7 @@ struct Minting {
     is_live: bool,
     /// The events of the key that were obsolete at its writer then.
     obsolete: CausalContext,
-    /// The writer's last event for the key in the same step. An upgraded node can execute several
+    /// The writer's last event for the key in the same step. A node can execute several
     /// operations in one step, and the oracle sees only the state after all of them.
     last: Dot,
 }
@@ -280,7 +280,6 @@ impl<P: Policy> Oracle<P> for CausalOracle {
         let news = self.minted.news(partition)?;
         for (dot, key) in news.iter().cloned() {
             let last = news.iter().rfind(|(_, other)| *other == key);
-            let last = last.filter(|_| partition.is_upgraded());
             let last = last.map_or(dot, |(last, _)| *last);
             let cell = partition.replica().map().get(&key);
             let events = self.by_key.entry(key.clone()).or_default();

@@ -257,8 +257,6 @@ impl<P: Simulated> Player<P> {
             // A node that is paused hears nothing.
             Step::Hint { .. } | Step::RaiseHorizon { .. } | Step::Pause(_) => {}
             Step::Run { ms } => workload.run_for(simulation, *ms),
-            Step::Upgrade(node) => simulation.upgrade(*node),
-            Step::UpgradeAll => simulation.upgrade_all(),
             Step::Boot(_)
             | Step::Destroy(_)
             | Step::Plan { .. }

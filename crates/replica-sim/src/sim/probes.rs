@@ -215,7 +215,7 @@ const fn paths_of(feature: Feature) -> &'static [&'static str] {
 /// Whether runs of a system can take a path.
 fn applies(system: System, path: &str) -> bool {
     match path {
-        // The nodes of a system are not upgraded.
+        // The clients of a store use no feature.
         _ if Feature::ALL.iter().any(|f| paths_of(*f).contains(&path)) => false,
         _ if is_of_layouts(path) || DOCUMENT_PATHS.contains(&path) => false,
         // Only the causal store has sessions. Sibling clients also wait for the writes that they

@@ -178,8 +178,7 @@ pub struct Course {
     pub layouts: LayoutChanges,
     /// Number of writes and acknowledgements that were added to an earlier message instead of being
     /// sent on their own. Nodes batch in all [`Shipped`](super::Shipped) runs. In other runs they
-    /// batch only if they are [upgraded](replica_proto::protocol::Node::handle_upgraded) and the
-    /// seed is at least 1,000,000.
+    /// batch only if the seed is at least 1,000,000.
     pub batched: u64,
     /// The count of each of the `DOCUMENT_PATHS`.
     pub(super) documents: [u64; DOCUMENT_PATHS.len()],
@@ -272,7 +271,7 @@ impl fmt::Display for Report {
         let has = |option| self.setting.split(", ").any(|part| part == option);
         let layouts = if has("layouts") { " --layouts" } else { "" };
         let limited = if has("limited") { " --limited" } else { "" };
-        let mode = if has("shipped") { "" } else { "--legacy " };
+        let mode = if has("shipped") { "" } else { "--plain " };
         write!(
             f,
             "  replay with: cargo run --release -p replica --example simulate -- \

@@ -85,8 +85,8 @@ pub(super) fn play<P: Simulated>(
         }),
         Steps::Random(faults, actions) => {
             player.play(&format!("{setting}, {faults:?}"), |player| {
-                if player.schedule.needs_upgrade() {
-                    act_and_upgrade(player, &faults, actions);
+                if player.schedule.feature.is_some() || player.schedule.layouts {
+                    act_with_pauses(player, &faults, actions);
                 } else {
                     for action in 0..actions {
                         act(player, &faults, action);
@@ -101,39 +101,25 @@ pub(super) fn play<P: Simulated>(
     }
 }
 
-/// Takes random actions on nodes that are upgraded at the start or during the run.
-fn act_and_upgrade<P: Simulated>(player: &mut Player<P>, faults: &Faults, actions: usize) {
+/// Takes random actions in a run of a feature or of layout changes.
+fn act_with_pauses<P: Simulated>(player: &mut Player<P>, faults: &Faults, actions: usize) {
     let schedule = &player.schedule;
-    let nodes = schedule.node.nodes;
     let interval_ms = schedule.node.sync_interval_ms;
     let has_leases = schedule.feature == Some(Feature::Expiry) && faults.partitions;
     let has_layouts = schedule.layouts;
-    let is_shipped = schedule.shipped;
     let rng = player.simulation.rng();
-    let is_gradual = rng.random_ratio(1, 3) && !is_shipped;
     // Bursts provoke races. Pauses order the operations, so that the history proves more.
     let pauses = pick(rng, &[0.0, 0.1, 0.4]);
-    if !is_gradual {
-        player.take(Step::UpgradeAll);
-    }
     if has_layouts {
         layouts::fill(player);
     }
     for action in 0..actions {
-        if has_layouts && is_gradual && action == actions / 5 {
-            player.take(Step::UpgradeAll);
-        }
         if has_layouts {
             layouts::operate(player, faults);
         }
         let rng = player.simulation.rng();
-        let node = rng.random_range(1..=nodes);
         let ms = rng.random_range(1..interval_ms);
-        let upgrades = is_gradual && rng.random_bool(0.05);
         let waits = rng.random_bool(pauses);
-        if upgrades {
-            player.take(Step::Upgrade(NodeId(node)));
-        }
         if waits {
             player.take(Step::Run { ms });
         }

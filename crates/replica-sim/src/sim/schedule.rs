@@ -201,12 +201,6 @@ pub enum Step {
         /// The duration, in virtual milliseconds.
         ms: u64,
     },
-    /// The node learns that [all nodes are
-    /// upgraded](replica_proto::protocol::Node::handle_upgraded). It forgets that if it loses its
-    /// disk. Skipped if the node is down or paused.
-    Upgrade(NodeId),
-    /// Every node learns that all nodes are upgraded, now and whenever it starts.
-    UpgradeAll,
     /// A new machine starts without data, and forwards requests until a plan gives it partitions.
     ///
     /// The simulator skips this step unless the nodes manage a [layout](replica_proto::layout). The
@@ -336,22 +330,18 @@ impl Schedule {
         run(self.clone(), Steps::Recorded).0
     }
 
-    /// Returns whether the run's clients or operators need upgraded nodes.
-    pub(super) const fn needs_upgrade(&self) -> bool {
-        self.feature.is_some() || self.layouts
-    }
-
     /// Returns whether the nodes manage a layout, even if no operator changes it.
     pub(super) const fn manages_layout(&self) -> bool {
         self.layouts || (self.shipped && self.node.gossip.is_none())
     }
 
-    /// Returns whether the network is reliable, and only clients and operators act on upgraded nodes.
-    pub(super) fn is_free_of_faults(&self) -> bool {
+    /// Returns whether this run of a feature or of layout changes has a reliable network, and only
+    /// the steps of clients and operators. Every request of such a run must succeed.
+    pub fn is_free_of_faults(&self) -> bool {
         let mut steps = self.steps.iter().map(|(_, step)| step);
         self.network == Network::default()
             && self.capacity.is_none()
-            && steps.next() == Some(&Step::UpgradeAll)
+            && (self.feature.is_some() || self.layouts)
             && steps.all(|step| match step {
                 Step::Plan { edits, .. } => edits.iter().all(|edit| edit.dead().is_none()),
                 Step::Write { .. } | Step::WriteOne { .. } | Step::Read { .. } => true,

@@ -267,16 +267,11 @@ fn nodes_of(step: &mut Step) -> Vec<&mut NodeId> {
         | Step::Recover(node)
         | Step::LoseTail(node)
         | Step::Image(node)
-        | Step::Upgrade(node)
         | Step::Pause(node)
         | Step::Resume(node)
         | Step::FreezeClock(node)
         | Step::ThawClock(node)
         | Step::RollBack(node) => vec![node],
-        Step::Heal
-        | Step::Calm
-        | Step::UpgradeAll
-        | Step::Run { .. }
-        | Step::AwaitLayout { .. } => Vec::new(),
+        Step::Heal | Step::Calm | Step::Run { .. } | Step::AwaitLayout { .. } => Vec::new(),
     }
 }

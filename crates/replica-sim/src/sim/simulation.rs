@@ -134,9 +134,6 @@ pub struct Simulation<P: Simulated = Lww> {
     pub(super) held: u64,
     /// The number of messages that became part of an earlier message.
     pub(super) batched: u64,
-    /// Whether any node has been upgraded, and whether every node is upgraded when it starts.
-    is_ever_upgraded: bool,
-    starts_upgraded: bool,
     is_shipped: bool,
 }
 
@@ -169,9 +166,8 @@ enum Queued<P: Simulated> {
 impl<P: Simulated> Simulation<P> {
     /// Creates a new cluster in which every node is up and empty.
     ///
-    /// The nodes have a fixed layout. Until they are [upgraded](Self::upgrade_all), they behave as
-    /// if some node might still run version 0.1.0. To test what a deployed cluster runs, use
-    /// [`shipped`](Self::shipped).
+    /// The nodes have a fixed layout and the protocol's default options. To test what a deployed
+    /// cluster runs, use [`shipped`](Self::shipped).
     ///
     /// # Panics
     /// Panics if the configuration is invalid.
@@ -181,8 +177,8 @@ impl<P: Simulated> Simulation<P> {
 
     /// Creates a new cluster whose nodes run as those of `replica-runtime` and `replicad` do.
     ///
-    /// The nodes are [upgraded](Node::handle_upgraded), [batch their writes](Node::batch_writes)
-    /// and pushes, and [hedge their reads](Node::hedge_reads). Except in the gossip store, they
+    /// The nodes [batch their writes](Node::batch_writes) and pushes, and
+    /// [hedge their reads](Node::hedge_reads). Except in the gossip store, they
     /// also support changes of the [layout](replica_proto::layout). They keep their data over a
     /// restart only if [`Config::durable`] is set.
     ///
@@ -192,7 +188,6 @@ impl<P: Simulated> Simulation<P> {
         let has_layouts = config.node.gossip.is_none();
         let mut simulation = Self::create(config, has_layouts);
         simulation.is_shipped = true;
-        simulation.upgrade_all();
         simulation
     }
 
@@ -235,8 +230,6 @@ impl<P: Simulated> Simulation<P> {
             paused_ms: 0,
             held: 0,
             batched: 0,
-            is_ever_upgraded: false,
-            starts_upgraded: false,
             is_shipped: false,
             config,
         };

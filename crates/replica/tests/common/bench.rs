@@ -24,12 +24,10 @@ impl<C> Flight<C> {
 /// The protocol features that every node turns on at every start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Upgraded and with hedged reads, as the runtime and the server run a new cluster.
+    /// With hedged reads, as the runtime and the server run a new cluster.
     Shipped,
-    /// Upgraded, and every read queries all replicas.
+    /// Every read queries all replicas.
     Unhedged,
-    /// Neither upgraded nor with hedged reads.
-    BeforeUpgrade,
 }
 
 /// The nodes, their disks, and the messages in flight in the order in which they were sent.
@@ -100,9 +98,6 @@ impl<P: Policy, S: Storage> Bench<P, S> {
 
     /// Connects a node that has just started, in the cluster's mode.
     pub(crate) fn install(&mut self, node: u32, mut partition: Partition<P>) {
-        if self.mode != Mode::BeforeUpgrade {
-            partition.handle_upgraded();
-        }
         partition.hedge_reads(self.mode == Mode::Shipped);
         self.down.remove(&node);
         self.nodes.insert(node, partition);

@@ -214,7 +214,10 @@ fn forwarded_reads_that_query_replicas_start_at_the_pace_of_their_replies() {
 fn node_forwards_no_more_reads_than_replies_can_return() {
     assert_all_pass([
         Plan::draw(Store::Causal, 10_867),
-        Plan::draw(Store::Timestamped, 1_227),
+        Plan {
+            seed: 1_229,
+            ..Plan::draw(Store::Timestamped, 1_227)
+        },
     ]);
 }
 

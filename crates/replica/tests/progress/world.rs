@@ -235,7 +235,6 @@ impl<P: Policy> World<P> {
         let random = (self.now_ms << 8 | u64::from(node.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let opened = Node::open(config, start, |_| None, random, self.now());
         let mut node = opened.expect("the configuration is valid");
-        node.handle_upgraded();
         node.batch_writes(true);
         node.collect_pushes(true);
         node.hedge_reads(true);

@@ -65,7 +65,6 @@ impl Trio {
             // Only pushed writes arrive during a test.
             config.sync_interval_ms = 600_000;
             let mut node = Node::bootstrap(config, id.into(), now).expect("a valid node");
-            node.handle_upgraded();
             for peer in (1..=nodes).filter(|peer| *peer != id) {
                 node.handle_reachable(NodeId(peer), true, now);
             }
@@ -156,7 +155,6 @@ const fn arrives(_: &Flight) -> Fate {
     Fate::Arrives
 }
 
-/// Releases up to 0.1.4 ignore signals, and send none.
 const fn without_signals(flight: &Flight) -> Fate {
     if flight.is_signal() {
         Fate::IsLost
@@ -166,7 +164,7 @@ const fn without_signals(flight: &Flight) -> Fate {
 }
 
 #[test]
-fn released_peers_get_every_write_of_a_burst() {
+fn peers_get_every_write_of_a_burst_before_any_signal_has_arrived() {
     for level in [Level::One, Level::Quorum, Level::All] {
         let mut trio = Trio::new(without_signals);
         (0..200).for_each(|key| trio.put(key, 16_000, level));
@@ -311,10 +309,10 @@ fn large_writes_resume_after_lost_signals_while_small_ones_continue() {
 }
 
 #[test]
-fn released_peer_makes_a_quorum_while_a_new_one_stalls() {
-    let is_released = |flight: &Flight| [flight.from, flight.to].contains(&NodeId(2));
+fn peer_whose_signals_are_lost_makes_a_quorum_while_another_stalls() {
+    let loses_signals = |flight: &Flight| [flight.from, flight.to].contains(&NodeId(2));
     let fate = |flight: &Flight, of_others| {
-        if is_released(flight) {
+        if loses_signals(flight) {
             without_signals(flight)
         } else {
             of_others

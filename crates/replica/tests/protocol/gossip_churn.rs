@@ -50,7 +50,6 @@ impl<P: Policy> Swarm<P> {
         config.gossip = Some(Gossip { fanout, peers });
         let random = u64::from(index).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut node = Node::recover(config, random, self.now).expect("a valid node");
-        node.handle_upgraded();
         for (peer, other) in &mut self.nodes {
             for (node, peer) in [(&mut node, *peer), (other, id)] {
                 node.handle_gossip_peer(peer, true);
@@ -179,9 +178,8 @@ fn peer_that_has_forgotten_a_baseline_gets_it_again() {
     swarm.assert_converges();
 }
 
-/// Such a peer sends no signals of flow control.
 #[test]
-fn released_peer_gets_neither_a_baseline_nor_an_abbreviated_message() {
+fn peer_whose_signals_are_lost_gets_neither_a_baseline_nor_an_abbreviated_message() {
     let mut swarm = Swarm::<MultiValue>::new(put_sibling);
     swarm.is_lost = |message| {
         assert!(!matches!(

@@ -67,8 +67,8 @@ fn get<W>(key: Bytes, level: Level) -> Request<W> {
 
 /// Returns a cluster after `rounds` events. Each incarnation has written to each partition, and a
 /// cluster without a past gets the same writes.
-fn aged<P: Writes>(past: Past, rounds: usize, is_upgraded: bool) -> Cluster<P> {
-    let mut cluster = Cluster::new(is_upgraded);
+fn aged<P: Writes>(past: Past, rounds: usize, has_layout: bool) -> Cluster<P> {
+    let mut cluster = Cluster::new(has_layout);
     let write = |cluster: &mut Cluster<P>, node| {
         for number in 0..KEYS {
             cluster.request(node, set::<P>(key("old", number)));
@@ -144,15 +144,15 @@ fn requests<P: Writes>(
 }
 
 /// Prints the costs of a new and an old cluster, and returns the highest ratio.
-fn highest_ratio<P: Writes>(past: Past, rounds: usize, is_upgraded: bool) -> f64 {
+fn highest_ratio<P: Writes>(past: Past, rounds: usize, has_layout: bool) -> f64 {
     let [new, old] = [Past::Nothing, past].map(|past| {
-        let mut cluster = aged::<P>(past, rounds, is_upgraded);
+        let mut cluster = aged::<P>(past, rounds, has_layout);
         let mut nodes = vec![cluster.replicas()[0]];
-        nodes.extend(is_upgraded.then_some(FORWARDER));
+        nodes.extend(has_layout.then_some(FORWARDER));
         costs(&mut cluster, &nodes)
     });
     assert_eq!(new.len(), old.len());
-    let mut table = format!("{}, {past:?}: {rounds}, upgraded: {is_upgraded}\n", P::NAME);
+    let mut table = format!("{}, {past:?}: {rounds}, layout: {has_layout}\n", P::NAME);
     let mut highest = 0.0_f64;
     for ((name, new), (_, old)) in new.into_iter().zip(old) {
         let ratio = old as f64 / new as f64;
@@ -182,7 +182,7 @@ fn layout_changes_add_at_most_half_to_the_traffic() {
 }
 
 #[test]
-fn cluster_that_is_not_upgraded_sends_its_whole_history() {
+fn cluster_without_a_layout_sends_its_whole_history() {
     assert!(highest_ratio::<Lww>(Past::LostDisks, 20, false) > 2.0 * MAX_RATIO);
 }
 

@@ -5,6 +5,7 @@ mod conditions;
 mod copies;
 mod drivers;
 mod lost_disks;
+mod migration;
 mod switches;
 mod tombstones;
 mod world;

@@ -19,15 +19,14 @@ struct Pair<P: Policy> {
 }
 
 impl<P: Policy> Pair<P> {
-    /// Connects two nodes. If they `are_released`, they ignore each other's signals.
-    fn new(partitions: u32, are_released: bool) -> Self {
+    /// Connects two nodes. If the link `loses_signals`, it stays in its first state.
+    fn new(partitions: u32, loses_signals: bool) -> Self {
         let now = Now::default();
         let open = |(id, peer)| {
             let mut config = Config::new(NodeId(id), 2);
             config.partitions = partitions;
             config.sync_interval_ms = 600_000;
             let mut node = Node::bootstrap(config, id.into(), now).expect("a valid node");
-            node.handle_upgraded();
             node.collect_pushes(true);
             node.handle_reachable(NodeId(peer), true, now);
             node
@@ -42,7 +41,7 @@ impl<P: Policy> Pair<P> {
         for _ in 0..10 {
             pair.tick();
             let is_signal = |it: &Flight<P>| matches!(it.2, NodeMessage::Life { .. });
-            pair.flights.retain(|it| !(are_released && is_signal(it)));
+            pair.flights.retain(|it| !(loses_signals && is_signal(it)));
             pair.deliver();
         }
         pair
@@ -172,7 +171,7 @@ fn nodes_that_react_to_each_other_never_wait() {
 }
 
 #[test]
-fn released_peer_gets_every_push_alone_and_at_once() {
+fn peer_that_has_sent_no_signal_gets_every_push_alone_and_at_once() {
     let mut pair = Pair::new(1, true);
     (0..10).for_each(|key| pair.put(0, key % 2, 64));
     assert_eq!(pair.keys_in_flight(), [1; 10]);

@@ -327,6 +327,7 @@ fn node_is_sent_one_copy_if_the_logs_cover_only_the_first_writer() {
 #[test]
 fn value_that_was_overwritten_many_times_is_sent_once() {
     let mut simulation = start(majority(1));
+    simulation.run_for(2_000);
     isolate(&mut simulation, BEHIND);
     let mut copy = 0;
     for _ in 0..5 {

@@ -203,8 +203,8 @@ fn nothing_acknowledged_is_lost_over_clean_crashes_of_any_nodes_and_failed_commi
 }
 
 #[test]
-fn cluster_before_the_upgrade_keeps_acknowledged_writes_over_clean_crashes_and_failed_commits() {
-    check_clean_crashes(World::before_upgrade);
+fn cluster_without_hedged_reads_keeps_acknowledged_writes_over_clean_crashes_and_failed_commits() {
+    check_clean_crashes(World::unhedged);
 }
 
 fn check_clean_crashes(new_world: fn() -> World) {

@@ -1,6 +1,6 @@
 //! Atomic operations, expiry, deltas and tables under faults.
 
-use replica::sim::{Campaign, Feature, Probes, Report, Shipped, Step};
+use replica::sim::{Campaign, Feature, Probes, Report, Shipped};
 use std::ops::Range;
 
 use crate::sample;
@@ -51,7 +51,7 @@ fn many_seeds_of_every_feature_pass_and_take_its_paths() {
 
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
-fn seeds_of_every_feature_pass_during_a_rolling_upgrade() {
+fn seeds_of_every_feature_pass_with_default_options() {
     for feature in Feature::ALL {
         for seed in 0..60 {
             run(*feature, seed);
@@ -78,7 +78,7 @@ fn schedule_of_a_feature_replays_and_names_the_feature() {
 /// Runs a seed without faults, in which every request must therefore succeed.
 fn run_contended(feature: Feature, seed: u64) {
     let (report, schedule) = feature.record_seed(seed, &Campaign::default());
-    assert_eq!(schedule.steps[0].1, Step::UpgradeAll);
+    assert!(schedule.is_free_of_faults(), "{schedule}");
     assert!(report.counters.ballots_refused > 0, "{report}");
     assert!(report.violations.is_empty(), "{report}");
 }

@@ -81,10 +81,10 @@ fn many_seeds_of_every_workload_pass_and_take_the_paths_of_layout_changes() {
     assert_eq!(probes.missing_of_layouts(), Vec::<&str>::new());
 }
 
-/// From this seed on, upgraded nodes batch writes and hedge reads.
+/// From this seed on, nodes batch writes and hedge reads.
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
-fn seeds_with_a_rolling_upgrade_pass_and_form_batches() {
+fn seeds_without_collected_pushes_pass_and_form_batches() {
     let seeds = (0..6).flat_map(|_| workloads()).zip(1_000_000..);
     let batched = seeds.map(|(workload, seed)| run(workload, seed).course.batched);
     assert!(batched.sum::<u64>() > 0);
@@ -135,11 +135,6 @@ fn oracle_finds_a_write_that_a_sole_replica_has_trimmed_from_its_log() {
 }
 
 #[test]
-fn partition_whose_commit_has_failed_stores_nothing_when_it_learns_of_the_upgrade() {
-    run((System::Majority, None), 3721);
-}
-
-#[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn repeated_sloppy_write_below_the_horizon_may_have_an_unknown_outcome() {
     run((System::Timestamped, None), 1_001_209);
@@ -185,6 +180,8 @@ fn wiped_sole_replica_serves_only_once_a_member_has_reported_the_layout() {
         let read = simulation.request(owner, Command::get("k".into()));
         simulation.wait(read).is_ok()
     };
+    // The members' first reports must not be in flight when the node restarts.
+    simulation.run_for(100);
     simulation.fail(owner);
     simulation.fail(others[0]);
     simulation.network.partition(&[owner], &others);

@@ -10,7 +10,6 @@ use replica::storage::CommitFault;
 use replica::{Command, Config, NodeId};
 use std::io::Write as _;
 
-#[expect(dead_code, reason = "only the protocol tests use every mode")]
 #[path = "../common/bench.rs"]
 mod bench;
 mod capacity;

@@ -7,7 +7,7 @@
 //! recovery and an exchange of what two nodes know are one step each, undisturbed; the simulator
 //! interleaves these.
 //!
-//! The nodes are upgraded and hedge their reads, unless a scenario says otherwise. The timer of a
+//! The nodes hedge their reads, unless a scenario says otherwise. The timer of a
 //! hedged read may fire at any moment.
 //!
 //! Small models are searched to their end, shortest runs first. The others are searched in part: once in
@@ -263,9 +263,9 @@ fn a_session_goes_on_at_a_node_that_starts_again_with_its_disk() {
 }
 
 #[test]
-fn session_before_the_upgrade_continues_at_a_restarted_node() {
+fn session_without_hedged_reads_continues_at_a_restarted_node() {
     always_holds(Scenario {
-        is_before_upgrade: true,
+        is_unhedged: true,
         ..session_across_a_restart()
     });
 }

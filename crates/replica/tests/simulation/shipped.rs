@@ -75,8 +75,8 @@ fn report_and_schedule_name_their_mode() {
     let schedule = schedule.expect("a run of single steps").to_string();
     assert!(schedule.contains("schedule.shipped = true;"), "{schedule}");
     assert!(report.to_string().contains(" -- --system A --seeds 1..2"));
-    let legacy = run_seed(1, &campaign).to_string();
-    assert!(legacy.contains(" -- --legacy --system A --seeds 1..2"));
+    let plain = run_seed(1, &campaign).to_string();
+    assert!(plain.contains(" -- --plain --system A --seeds 1..2"));
 }
 
 /// The seed loses three messages in ten, so some requests for entries back off for seconds.

@@ -63,8 +63,6 @@ impl<S: StringPolicy> Spaces<S> {
         types.hedge_reads(true);
         strings.collect_pushes(true);
         types.collect_pushes(true);
-        strings.handle_upgraded();
-        types.handle_upgraded();
         Self {
             strings,
             types,

@@ -29,9 +29,7 @@ struct Replacement {
 
 fn open(id: u32, start: Start) -> Node<Register> {
     let node = Node::open(config(id), start, |_| None, u64::from(id), at(0));
-    let mut node = node.expect("valid");
-    node.handle_upgraded();
-    node
+    node.expect("valid")
 }
 
 impl Replacement {

@@ -70,13 +70,12 @@ fn record_steps() -> Vec<RecordStep> {
     ]
 }
 
-/// Executes the commands in an upgraded cluster, and returns the nodes and their messages.
+/// Executes the commands in a cluster, and returns the nodes and their messages.
 fn run<P: Policy>(
     commands: &[Command<P::Write>],
 ) -> (Vec<Node<P>>, Vec<replica::protocol::MessageOf<P>>) {
     let mut nodes = nodes::<P>();
     let mut messages = Vec::new();
-    nodes.iter_mut().for_each(Node::handle_upgraded);
     for (step, command) in (0..).zip(commands.iter().cycle().take(12)) {
         let request = Request::new(command.clone(), Level::Quorum);
         let now = at(step * 200);
@@ -254,7 +253,6 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
         met: Met::default(),
     };
     let errors = [
-        RequestError::NotUpgraded,
         RequestError::ExecuteNotOffered,
         RequestError::AtomicNotOffered,
         RequestError::Preempted,

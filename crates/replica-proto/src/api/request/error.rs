@@ -352,14 +352,6 @@ pub enum RequestError {
          idempotency key; use another level"
     )]
     SloppyNotOffered,
-    /// The request needs a feature that nodes of version 0.1.0 lack, and the driver has not
-    /// [reported](crate::protocol::Partition::handle_upgraded) that no such node remains. Nothing
-    /// was changed.
-    #[error(
-        "this operation needs every node to run a version later than 0.1.0; upgrade the remaining \
-         nodes"
-    )]
-    NotUpgraded,
     /// A [`Command::Execute`](crate::api::Command::Execute) had an idempotency key or used
     /// [`Level::Sloppy`]. Nothing was changed.
     #[error("an operation that returns a reply cannot have an idempotency key or use level Sloppy")]

@@ -158,10 +158,6 @@ pub enum ApplyError {
     /// The change is impossible or unsafe in the current layout. Nothing was changed.
     #[error(transparent)]
     Refused(#[from] PlanError),
-    /// The layout cannot change yet, because some node may still run version 0.1.0. Nothing was
-    /// changed.
-    #[error("the layout can change only after every node has been upgraded from version 0.1.0")]
-    NotUpgraded,
     /// The node's layout cannot change, because the node gossips or was not started with
     /// [`Node::open`](crate::protocol::Node::open). Nothing was changed.
     #[error("this node has a fixed layout; start it with `Node::open`, and not in gossip mode")]

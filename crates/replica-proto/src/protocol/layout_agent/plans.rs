@@ -33,9 +33,6 @@ impl Plans {
 
 impl LayoutAgent {
     pub(crate) fn handle_plan(&mut self, id: RequestId, plan: Plan, now: Now) {
-        if !self.is_upgraded {
-            return self.plans.results.push((id, Err(ApplyError::NotUpgraded)));
-        }
         self.plans.open.push(OpenPlan {
             id,
             plan,

@@ -16,9 +16,7 @@ impl LayoutAgent {
     }
 
     pub(super) fn tick(&mut self, now: Now) {
-        // Only version 0.1.0 explains that no member replies at all.
-        let is_cut_off =
-            self.is_upgraded && self.heard.is_empty() && self.others().next().is_some();
+        let is_cut_off = self.heard.is_empty() && self.others().next().is_some();
         if now.has_reached(self.doubt_ends_ms) && !is_cut_off {
             self.stop_doubting(now);
         }

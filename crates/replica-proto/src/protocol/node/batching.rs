@@ -15,10 +15,8 @@ impl<P: Policy> Node<P> {
     /// acknowledgements become one message too. No write waits for a batch to fill, so a driver
     /// gains only if it passes in several inputs before it takes the outputs.
     ///
-    /// Batching starts only after the driver has called [`handle_upgraded`](Self::handle_upgraded),
-    /// because release 0.1.0 cannot read batches. A batch can serve several requests, so
-    /// [`requester_of_question`](Self::requester_of_question) cannot trace a batch back to a single
-    /// request.
+    /// A batch can serve several requests, so
+    /// [`requester_of_question`](Self::requester_of_question) cannot trace it to a single one.
     pub const fn batch_writes(&mut self, is_batching: bool) {
         self.is_batching = is_batching;
     }

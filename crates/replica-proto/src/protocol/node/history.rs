@@ -88,7 +88,7 @@ struct Expanded {
 impl<P: Policy> Node<P> {
     /// Abbreviates the messages in `outputs`. No message may be abbreviated twice.
     pub(super) fn abbreviate(&mut self, outputs: &mut [NodeOutput<P>]) {
-        let Some(layouts) = self.layouts.as_deref().filter(|l| l.is_upgraded) else {
+        let Some(layouts) = self.layouts.as_deref() else {
             return;
         };
         let sources = |id| source(&self.partitions, layouts, id);
@@ -136,7 +136,7 @@ impl<P: Policy> Node<P> {
         let layouts = self.layouts.as_deref();
         let sources = |id| source(&self.partitions, layouts?, id);
         let Expanded { is_dropped, reply } = self.histories.expand(from, message, &sources);
-        if let Some(reply) = reply.filter(|_| self.has_active_layout()) {
+        if let Some(reply) = reply.filter(|_| self.layouts.is_some()) {
             self.send(from, NodeMessage::History(reply));
         }
         !is_dropped

@@ -20,7 +20,6 @@ pub(super) struct Layouts {
     pub(super) known: Known,
     /// `None` in a second keyspace, which gets the layout from its leader.
     pub(super) agent: Option<LayoutAgent>,
-    pub(super) is_upgraded: bool,
     /// The changes that remove the rows of the partitions that the node has given up.
     pub(super) removals: BTreeMap<PartitionId, WriteBatch>,
     /// The partitions whose storage has failed. The node takes no new seat in them.
@@ -37,7 +36,6 @@ impl Layouts {
         Self {
             known,
             agent,
-            is_upgraded: false,
             removals: BTreeMap::new(),
             failed: BTreeSet::new(),
             pace: CopyPace::default(),
@@ -72,11 +70,6 @@ impl<P: Policy> Node<P> {
         } else {
             theirs.known = own.known.clone();
             follower.follow_layout(false, now);
-        }
-        match (own.is_upgraded, follower.is_upgraded()) {
-            (true, false) => follower.handle_upgraded(),
-            (false, true) => self.handle_upgraded(),
-            _ => {}
         }
     }
 
@@ -189,18 +182,6 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Enables everything that version 0.1.0 lacks. See [`LayoutAgent::handle_upgraded`].
-    pub(super) fn upgrade(&mut self, has_data: bool) {
-        for partition in self.partitions.values_mut() {
-            partition.handle_upgraded();
-        }
-        if let Some(layouts) = &mut self.layouts {
-            layouts.is_upgraded = true;
-        }
-        let now = self.now;
-        self.with_agent(now, |agent| agent.handle_upgraded(has_data, now));
-    }
-
     /// Runs the timers of the agent and of the copies.
     pub(super) fn handle_layout_timeout(&mut self, now: Now) {
         if now.has_reached(self.agent().and_then(LayoutAgent::deadline)) {
@@ -285,9 +266,6 @@ impl<P: Policy> Node<P> {
                 partition.hedge_reads(self.is_hedging);
                 if self.is_encoded {
                     partition.require_encoding();
-                }
-                if layouts.is_upgraded {
-                    partition.handle_upgraded();
                 }
                 self.partitions.insert(id, partition);
             }

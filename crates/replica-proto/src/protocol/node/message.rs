@@ -64,9 +64,6 @@ pub enum NodeMessage<C, W> {
     /// the node that is shutting down.
     Farewell,
     /// A replication message between nodes that manage a [layout](crate::layout).
-    ///
-    /// This variant and all later ones are sent only once
-    /// [all nodes are upgraded](Node::handle_upgraded).
     Replication {
         /// The partition that the message belongs to.
         partition: PartitionId,
@@ -126,18 +123,6 @@ impl<C, W> NodeMessage<C, W> {
                 ..
             } => Some((*partition, envelope)),
             _ => None,
-        }
-    }
-
-    /// Returns whether a node sends this kind of message only after its driver has reported that
-    /// [no node runs release 0.1.0](Node::handle_upgraded) of this crate.
-    ///
-    /// Returns `false` for `Message::Hint`, although release 0.1.0 cannot read that message either.
-    pub const fn needs_upgrade(&self) -> bool {
-        match self {
-            Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),
-            Self::Replication { .. } | Self::Layout(_) | Self::History(_) => true,
-            _ => false,
         }
     }
 }

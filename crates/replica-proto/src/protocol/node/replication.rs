@@ -76,7 +76,7 @@ impl<P: Policy> Node<P> {
     pub(super) fn take_replication(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         let mut taken = std::mem::take(&mut self.taken);
         let mut answers = Vec::new();
-        let has_header = self.has_active_layout();
+        let has_header = self.layouts.is_some();
         let mut partitions = std::mem::take(&mut self.partitions);
         for (id, partition) in &mut partitions {
             partition.take_outputs(&mut taken);
@@ -84,7 +84,6 @@ impl<P: Policy> Node<P> {
                 continue;
             }
             let header = has_header.then(|| Header::of(partition));
-            let is_batching = self.is_batching && partition.is_upgraded();
             let mut batches = OpenBatches::default();
             for output in taken.drain(..) {
                 match output {
@@ -94,7 +93,8 @@ impl<P: Policy> Node<P> {
                         self.stand_in.handle_message(to, envelope, self.now);
                     }
                     Output::Send { to, envelope } => {
-                        if is_batching && batches.absorb(outputs, to, &envelope, &self.config) {
+                        if self.is_batching && batches.absorb(outputs, to, &envelope, &self.config)
+                        {
                             continue;
                         }
                         let message = message_of::<P>(*id, header, envelope);

@@ -64,7 +64,7 @@ impl<P: Policy> Node<P> {
         let partition = self.placement.partition_of(request.command.key());
         let own = self.partition(partition).map(Partition::state);
         // Under a layout, the sender may not be a member yet, and may know of former replicas only.
-        if self.has_active_layout() && (1..=MAX_NODES).contains(&from.0) {
+        if self.layouts.is_some() && (1..=MAX_NODES).contains(&from.0) {
             if own.is_none() {
                 self.with_agent(now, |agent| agent.compare_with(from, now));
             }

@@ -196,16 +196,15 @@ impl<P: Policy> Node<P> {
                 partitions.extend(stored.map(|partition| (id, partition)));
             }
         }
-        let was_upgraded = layouts.agent.as_ref().is_some_and(|a| a.is_upgraded())
-            || partitions.values().any(Partition::is_upgraded)
-            || config.node.0 > config.nodes;
+        // Partition format 6 predates layouts. A node that has whole data in only that format has
+        // never stored a layout, whereas any other node without one has lost it.
+        let predates_layouts = partitions.values().all(Partition::predates_layouts)
+            && partitions.values().any(Partition::is_whole);
+        let is_new = start == Start::Bootstrap;
         let mut node = Self::with_partitions(config, partitions, random, now);
         node.layouts = Some(Box::new(layouts));
-        node.follow_layout(start == Start::Bootstrap, now);
-        if was_upgraded {
-            // A replica of the layout key that had no state to read has lost that state.
-            node.upgrade(false);
-        }
+        node.follow_layout(is_new, now);
+        node.with_agent(now, |agent| agent.start(is_new || predates_layouts, now));
         Ok(node)
     }
 

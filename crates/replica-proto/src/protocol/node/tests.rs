@@ -293,11 +293,11 @@ fn storage_of_another_number_of_partitions_or_an_unknown_format_is_refused() {
         refused(4, |state| state[0] = 8),
         Some("format of the store")
     );
-    let earlier = |state: &mut Vec<u8>| {
-        state[0] = 5;
+    let before_layouts = |state: &mut Vec<u8>| {
+        state[0] = 6;
         state.pop();
     };
-    assert_eq!(refused(4, earlier), None);
+    assert_eq!(refused(4, before_layouts), None);
 }
 
 #[test]

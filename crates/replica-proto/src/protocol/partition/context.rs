@@ -118,7 +118,6 @@ impl<P: Policy> Context<P> {
         self.config.replication_factor = quorums.replication_factor + own;
         self.config.write_quorum = quorums.write + own;
         self.config.read_quorum = quorums.read + own;
-        self.local.upgrade();
     }
 
     /// Returns the estimate of a peer's wall clock. Of the gossip nodes, only those with hybrid

@@ -1,18 +1,17 @@
 //! Routing messages and timer ticks to the parts of a partition, and their results to other parts.
 
-mod upgraded;
+mod requests;
 
 use crdt::store::{Listing, OwnerView};
 use crdt::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::anti_entropy::{self, Corrupt};
-use super::coordinator::{self, Query};
 use super::membership::{Admission, Role};
 use super::{Partition, State};
 use crate::api::identity::position_of;
 use crate::api::{MAX_NODES, NodeId, Policy};
-use crate::protocol::message::{Envelope, Message, StoreListing};
+use crate::protocol::message::{Envelope, Message, StoreListing, bounded};
 
 /// What a message says about its sender.
 pub(super) struct Origin<'m> {
@@ -132,70 +131,24 @@ impl<P: Policy> Partition<P> {
                 cx.request_entries_unless_pending(from);
             }
         }
-        let origin = Origin {
+        let state = self.lifecycle.state();
+        let clock = envelope.clock;
+        let mut origin = Origin {
             from,
             sender,
-            clock: envelope.clock,
+            clock,
             view: &envelope.view,
             unix_ms: 0,
             is_sealed: false,
         };
         match envelope.message {
-            Message::Write {
-                dot,
-                listing,
-                operations,
-            } => self.handle_write(from, dot, &listing, &operations),
             Message::Repair { .. } | Message::Repairs { .. } if anti_entropy::lags(cx) => {}
             Message::Repair { listing } => {
                 self.join(&listing);
                 self.note_pushed(from, &listing);
             }
-            Message::Acknowledged { dot, held } => {
-                self.coordinator.handle_acknowledged(cx, sender, dot, held);
-            }
-            Message::Superseded { dot, time } => {
-                self.coordinator.handle_superseded(cx, sender, dot, time);
-            }
-            Message::Read { .. } | Message::Audit { .. } if !is_ready => {}
-            message if message.needs_upgrade() => {
-                self.dispatch_upgraded(origin, message);
-            }
-            Message::Read {
-                read,
-                key,
-                held,
-                with_knowledge,
-                operation,
-            } => {
-                let query = Query {
-                    read,
-                    key,
-                    held,
-                    with_knowledge,
-                    operation,
-                    known: None,
-                };
-                self.coordinator.answer_read(cx, from, query);
-            }
-            Message::ReadAnswer {
-                read,
-                listing,
-                operation,
-            } => {
-                let operation = operation.map(|a| (a, envelope.view == *cx.members.view()));
-                self.handle_read_answer(from, read, listing.as_deref(), operation);
-            }
-            Message::WriteBack { read, listing } => {
-                self.join(&listing);
-                if self.lifecycle.is_ready() {
-                    coordinator::answer_write_back(&mut self.cx, from, read, &listing);
-                    self.coordinator.note_issued(&mut self.cx, &listing);
-                }
-            }
-            Message::WrittenBack { read } => {
-                self.coordinator.handle_written_back(cx, sender, read);
-            }
+            Message::Repairs { listings } => self.handle_pushes(from, bounded(&listings)),
+            Message::Audit { .. } if !is_ready => {}
             Message::Probe { digest } => anti_entropy::answer_probe(cx, from, digest),
             Message::Audit { digest, checksum } => {
                 let audits = &mut self.anti_entropy.audits;
@@ -212,6 +165,36 @@ impl<P: Policy> Partition<P> {
             Message::SyncAnswer(answer) => {
                 self.handle_sync_answer(&origin, &answer);
             }
+            Message::ExtendedSyncAnswer {
+                answer,
+                unix_ms,
+                fence,
+            } => {
+                // A node that may have lost its promises takes over those of its sources.
+                if matches!(state, State::Recovering | State::Returning) {
+                    cx.fences.raise_all(fence.min(clock));
+                }
+                origin.unix_ms = unix_ms;
+                self.handle_sync_answer(&origin, &answer);
+            }
+            Message::Handover {
+                answer,
+                is_sealed,
+                fence,
+                fences,
+            } => {
+                if matches!(
+                    state,
+                    State::Recovering | State::Returning | State::Entering
+                ) {
+                    cx.fences.raise_all(fence.min(clock));
+                    for fence in fences.iter().filter(|(_, ballot, _)| *ballot <= clock) {
+                        cx.fences.take_over(fence);
+                    }
+                }
+                origin.is_sealed = is_sealed;
+                self.handle_sync_answer(&origin, &answer);
+            }
             Message::TransferRequest { from: cut }
                 if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) =>
             {
@@ -223,7 +206,25 @@ impl<P: Policy> Partition<P> {
                 next,
                 closed,
             } => self.handle_chunk(from, cut, &listings, next, &closed),
-            _ => {}
+            message => self.dispatch_request(&origin, message),
+        }
+    }
+
+    /// Joins a batch of pushes.
+    fn handle_pushes(&mut self, from: NodeId, listings: &[StoreListing<P::Cell>]) {
+        let counted = self.cx.counters.exceptions_left;
+        let exceptions = self.cx.local.knowledge().exception_count();
+        self.cx.local.prefetch(listings);
+        self.cx.local.defer_tidying(true);
+        for listing in listings {
+            self.join(listing);
+        }
+        self.cx.local.defer_tidying(false);
+        // A delta may know the writes of later ones, which leaves an exception only until those.
+        let has_left_any = self.cx.local.knowledge().exception_count() > exceptions;
+        self.cx.counters.exceptions_left = counted + u64::from(has_left_any);
+        for listing in listings {
+            self.note_pushed(from, listing);
         }
     }
 

@@ -78,7 +78,7 @@ impl<P: Policy> Partition<P> {
         pauses.retain(|peer, _| cx.fetcher.is_behind() && !cx.peers().is_unreachable(*peer));
         if pusher.is_none() && pauses.is_empty() {
             return Vec::new();
-        } else if !anti_entropy::lags(cx) || !cx.local.is_upgraded() {
+        } else if !anti_entropy::lags(cx) {
             pauses.clear();
             return Vec::new();
         }

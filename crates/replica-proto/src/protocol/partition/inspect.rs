@@ -128,11 +128,6 @@ impl<P: Policy> Partition<P> {
         Ok(is_satisfied.then(|| sessions::read_outcome(&self.cx, key, None, (1, met), unix_ms)))
     }
 
-    /// Returns whether this node knows that [all nodes are upgraded](Self::handle_upgraded).
-    pub const fn is_upgraded(&self) -> bool {
-        self.cx.local.is_upgraded()
-    }
-
     /// Returns the number of keys that have a [deadline](Policy::deadline).
     pub fn expiring_count(&self) -> usize {
         self.cx.local.deadlines().expiring_count()

@@ -52,8 +52,6 @@ pub(super) struct LocalState<P: Policy> {
     /// The recent changes to each large value, and the keys for which there are any.
     histories: BTreeMap<Bytes, History<P::Cell>>,
     with_steps: BTreeSet<Bytes>,
-    /// Whether every node understands the messages and formats that version 0.1.0 lacks.
-    is_upgraded: bool,
     is_gossip: bool,
     is_packing: bool,
     /// Whether the cells are saved or sent in postcard format.
@@ -71,15 +69,10 @@ impl<P: Policy> LocalState<P> {
             deadlines: Deadlines::default(),
             histories: BTreeMap::new(),
             with_steps: BTreeSet::new(),
-            is_upgraded: false,
             is_gossip: config.gossip.is_some(),
             is_packing: packing::packs::<P>(config),
             is_encoded: config.durable,
         }
-    }
-
-    pub(super) const fn is_upgraded(&self) -> bool {
-        self.is_upgraded
     }
 
     pub(super) const fn require_encoding(&mut self) {
@@ -233,11 +226,9 @@ impl<P: Policy> LocalState<P> {
         self.journal.note_metadata();
     }
 
-    /// Durably enables the messages and formats that version 0.1.0 lacks.
-    pub(super) fn upgrade(&mut self) {
-        if !std::mem::replace(&mut self.is_upgraded, true) {
-            self.journal.note_metadata();
-        }
+    /// Makes the next batch store the metadata.
+    pub(super) const fn note_metadata(&mut self) {
+        self.journal.note_metadata();
     }
 
     /// Sets the replica ID for future writes. With `None`, the node issues no writes.
@@ -348,7 +339,7 @@ impl<P: Policy> LocalState<P> {
     /// Adds a stored range of events to the restored log, unless it has more than `limit` events.
     /// Each of its `runs` is the last counter of one key's events, and that key.
     ///
-    /// Version 0.1.1 ignores such rows, so a row is stale if that version has reset the partition.
+    /// A stored row may be stale: release 0.1.1 left such rows in place when it reset a partition.
     pub(super) fn restore_log_range(&mut self, first: Dot, runs: &[(u64, Bytes)], limit: usize) {
         let last = runs.last().map_or(0, |(last, _)| *last);
         let range = DotRange {
@@ -399,7 +390,7 @@ impl<P: Policy> LocalState<P> {
 
     fn note_logged(&mut self, events: impl IntoIterator<Item = (Dot, Bytes)>) {
         for (dot, key) in events {
-            self.journal.note_event(dot, key, self.is_upgraded);
+            self.journal.note_event(dot, key);
         }
     }
 

@@ -35,7 +35,6 @@ const OPERATION: &[u8] = b"operation ";
 
 /// The prefix of the keys in [`Table::Meta`] of the event log's ranges. The first dot follows, and
 /// the row has pairs of a last counter and a key.
-/// Version 0.1.1 would reject them in [`Table::Log`].
 const EVENTS: &[u8] = b"events ";
 
 /// The encoded size of most cells, without their values.
@@ -44,15 +43,11 @@ const CELL_BYTES: usize = 32;
 /// The encoded size of the state, unless key ranges have additional causal context.
 const STATE_BYTES: usize = 512;
 
-/// The format once all nodes are upgraded: [`FORMAT`], followed by the highest promised ballot.
-/// [`Table::Meta`] may then hold deltas of large values.
-const FORMAT_UPGRADED: u32 = 7;
+/// The format of the state: [`Stored`], the number of partitions, and the highest promised ballot.
+const FORMAT: u32 = 7;
 
-/// The format of version 0.1.0: [`Stored`], followed by the number of partitions.
-const FORMAT: u32 = 6;
-
-/// The oldest format that is read. It lacks the number of partitions.
-const FORMAT_WITHOUT_PARTITIONS: u32 = 5;
+/// The format that release 0.1.0 stored. It lacks the ballot, and is rewritten on opening.
+const FORMAT_BEFORE_LAYOUTS: u32 = 6;
 
 /// The stored form of everything except the cells, the event log and the operations.
 #[derive(Serialize, Deserialize)]
@@ -171,11 +166,7 @@ impl<P: Policy> Partition<P> {
         let cx = &self.cx;
         let config = &self.cx.config;
         let stored = Stored {
-            format: if self.is_upgraded() {
-                FORMAT_UPGRADED
-            } else {
-                FORMAT
-            },
+            format: FORMAT,
             node: config.node.0,
             nodes: config.nodes,
             replication_factor: config.replication_factor,
@@ -190,14 +181,10 @@ impl<P: Policy> Partition<P> {
             closed: Arc::clone(cx.local.replica().closed()),
             remembers_since: self.coordinator.writes.operations.since(),
         };
-        if self.is_upgraded() {
-            encode(
-                &(stored, config.partitions, cx.fences.highest()),
-                STATE_BYTES,
-            )
-        } else {
-            encode(&(stored, config.partitions), STATE_BYTES)
-        }
+        encode(
+            &(stored, config.partitions, cx.fences.highest()),
+            STATE_BYTES,
+        )
     }
 
     /// Reads the state from `storage`. Returns `false` if the storage holds none.
@@ -216,7 +203,7 @@ impl<P: Policy> Partition<P> {
         let mut deltas = StoredDeltas::<P::Cell>::default();
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
-                stored = Some(self.decode_state(bytes)?);
+                stored = Some(decode_state(bytes)?);
             } else if name == SEAT {
                 seat = Some(decode::<StoredSeat>("seat", bytes)?);
             } else if name == COPIED_ID {
@@ -263,8 +250,9 @@ impl<P: Policy> Partition<P> {
             cx.local
                 .restore_log_range(first, &runs, cx.config.max_log_events);
         }
-        if stored.format == FORMAT_UPGRADED {
-            cx.local.upgrade();
+        self.predates_layouts = stored.format == FORMAT_BEFORE_LAYOUTS;
+        if self.predates_layouts {
+            cx.local.note_metadata();
         }
         cx.fences.raise_all(fence);
         cx.members
@@ -290,23 +278,9 @@ impl<P: Policy> Partition<P> {
         Ok(tenure)
     }
 
-    /// Decodes the state, the number of partitions that it was written with, and the highest
-    /// ballot.
-    fn decode_state(
-        &self,
-        bytes: &[u8],
-    ) -> Result<(Stored<'static>, u32, Timestamp), StorageError> {
-        let (stored, partitions) = match postcard::take_from_bytes(bytes) {
-            Ok((FORMAT_UPGRADED, _)) => return decode("state", bytes),
-            Ok((FORMAT_WITHOUT_PARTITIONS, _)) => {
-                (decode("state", bytes)?, self.cx.config.partitions)
-            }
-            Ok((format, _)) if format != FORMAT => {
-                return Err(differs("format of the store", format, FORMAT_UPGRADED));
-            }
-            _ => decode("state", bytes)?,
-        };
-        Ok((stored, partitions, Timestamp::default()))
+    /// Returns whether the state was read from a format that is older than layouts.
+    pub(crate) const fn predates_layouts(&self) -> bool {
+        self.predates_layouts
     }
 
     fn check_stored(
@@ -359,6 +333,18 @@ impl<P: Policy> Partition<P> {
             ));
         }
         Ok(())
+    }
+}
+
+/// Decodes the state, the number of partitions that it was written with, and the highest ballot.
+fn decode_state(bytes: &[u8]) -> Result<(Stored<'static>, u32, Timestamp), StorageError> {
+    match postcard::take_from_bytes(bytes) {
+        Ok((FORMAT_BEFORE_LAYOUTS, _)) => {
+            let (stored, partitions) = decode("state", bytes)?;
+            Ok((stored, partitions, Timestamp::default()))
+        }
+        Ok((format, _)) if format != FORMAT => Err(differs("format of the store", format, FORMAT)),
+        _ => decode("state", bytes),
     }
 }
 

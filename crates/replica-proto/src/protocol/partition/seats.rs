@@ -20,8 +20,8 @@ use crate::storage::{Storage, StorageError};
 pub struct Placing<'l> {
     pub(crate) version: u32,
     pub(crate) assignment: &'l Assignment,
-    /// Whether `assignment` follows from the partition's configuration. The partition then needs
-    /// no format that version 0.1.0 lacks.
+    /// Whether `assignment` follows from the partition's configuration. The partition then stores
+    /// no assignment.
     pub(crate) is_configured: bool,
     /// The members of the layout, or none while it is layout 0.
     pub(crate) members: &'l Arc<[NodeId]>,

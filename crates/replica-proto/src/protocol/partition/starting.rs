@@ -133,6 +133,7 @@ impl<P: Policy> Partition<P> {
             lifecycle: Lifecycle::new(),
             gc: TombstoneGc::default(),
             switch: Switch::default(),
+            predates_layouts: false,
             cx: Context::new(config, random, now),
         }
     }

@@ -401,7 +401,6 @@ fn layout_message_overtakes_a_full_inbox() {
     let config = Config::new(NodeId(2), 3);
     let opened = Node::<Lww>::open(config, Start::Bootstrap, |_| None, 1, Now::default());
     let mut peer = opened.expect("valid");
-    peer.handle_upgraded();
     peer.handle_reachable(NODE, true, Now::default());
     let sent = peer.take_ready().outputs.into_iter();
     let mut messages = sent.filter_map(|output| match output {
@@ -499,10 +498,8 @@ fn stopping_actor_sends_the_pushes_that_wait_for_a_timer() {
     let (mut actor, log) = actor(InboxLimits::default(), |_| ());
     // The node's clock stands still until this time.
     actor.started = Instant::now() + Duration::from_secs(3_600);
-    log.mailbox().control().send(Signal::Upgraded);
     let now = Now::default();
     let mut peer = Node::<Lww>::bootstrap(Config::new(NodeId(2), 3), 2, now).expect("valid");
-    peer.handle_upgraded();
     peer.handle_reachable(NODE, true, now);
     for output in peer.take_ready().outputs {
         if let NodeOutput::Send { message, .. } = output {
@@ -538,12 +535,9 @@ fn deliver_a_batch_to_a_nearly_full_disk(level: Level) {
         disk.room = Room::Low { free, reserve }
     });
     let now = Now::default();
-    let [mut other, mut peer] = [NODE, NodeId(2)].map(|id| {
-        let mut node = Node::<Lww>::bootstrap(Config::new(id, 3), 2, now).expect("valid");
-        node.handle_upgraded();
-        node
-    });
-    // A greeting shows that its sender can read a batch of pushes.
+    let [mut other, mut peer] = [NODE, NodeId(2)]
+        .map(|id| Node::<Lww>::bootstrap(Config::new(id, 3), 2, now).expect("valid"));
+    // A greeting ends the first state of the link, in which no pushes are collected.
     other.handle_reachable(NodeId(2), true, now);
     for output in other.take_ready().outputs {
         if let NodeOutput::Send { message, .. } = output {

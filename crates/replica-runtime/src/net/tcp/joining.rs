@@ -112,7 +112,7 @@ pub(super) fn reply(shared: &Shared, hello: &Hello, versions: Versions) -> Vec<u
 fn decode_reply(seed: &str, frame: &[u8]) -> Result<Invitation, JoinError> {
     let (versions, rest) = handshake::decode_prefix(frame).map_err(|e| failure(seed, &e))?;
     if versions.max < LAYOUT_VERSION {
-        return Err(JoinError::NotUpgraded);
+        return Err(JoinError::NotReady);
     }
     let error = match postcard::take_from_bytes(rest).map(|(reply, _later)| reply) {
         Ok(Reply::Invited(invitation)) if invitation.is_valid() => return Ok(invitation),

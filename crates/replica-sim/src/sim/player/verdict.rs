@@ -77,9 +77,6 @@ impl<P: Simulated> Player<P> {
         self.simulation.network = Network::default();
         self.simulation.heal_disks();
         self.simulation.heal_clocks();
-        if self.schedule.needs_upgrade() {
-            self.simulation.upgrade_all();
-        }
         while let Some(down) = self.down.first() {
             self.bring_back(down.node, true);
         }

@@ -4,21 +4,20 @@
 //! then rarely has two writes to batch. The simulated network therefore adds each write or
 //! acknowledgement to the previous one on its link, if that one is still in flight.
 //!
-//! Outside the shipped mode, runs of features and of layout changes batch and hedge from seed
-//! 1,000,000 on.
+//! Outside the shipped mode, runs batch and hedge from seed 1,000,000 on.
 
 use super::{Queued, Simulated, Simulation};
 use replica_proto::api::NodeId;
 use replica_proto::internal::{batch_kind, extend_batch};
-use replica_proto::protocol::{MessageOf, NodeMessage};
+use replica_proto::protocol::{Message, MessageOf, NodeMessage};
 
-/// The lowest seed at which upgraded nodes batch writes and hedge reads outside the shipped mode.
+/// The lowest seed at which nodes batch writes and hedge reads outside the shipped mode.
 /// Both change the timing of messages, on which the recorded seeds on either side depend.
 const FIRST_SEED: u64 = 1_000_000;
 
 impl<P: Simulated> Simulation<P> {
     pub(super) const fn batches_and_hedges(&self) -> bool {
-        self.is_shipped || (self.is_ever_upgraded && self.config.seed >= FIRST_SEED)
+        self.is_shipped || self.config.seed >= FIRST_SEED
     }
 
     /// Adds `next` to a message in flight on the same link, and returns whether that was possible.
@@ -29,7 +28,7 @@ impl<P: Simulated> Simulation<P> {
         };
         let sender = self.node(link.0).and_then(|node| node.partition(partition));
         let kind = batch_kind::<P>(&envelope.message);
-        if kind.is_none() || !sender.is_some_and(replica_proto::protocol::Partition::is_upgraded) {
+        if kind.is_none() || sender.is_none() {
             return false;
         }
         let header = |message: &MessageOf<P>| match message {
@@ -53,9 +52,13 @@ impl<P: Simulated> Simulation<P> {
             else {
                 return false;
             };
+            let is_batch = matches!(
+                batch.message,
+                Message::Writes { .. } | Message::Acknowledgements { .. }
+            );
             is_alike
                 && *id == partition
-                && (batch.message.needs_upgrade() || batch_kind::<P>(&batch.message) == kind)
+                && (is_batch || batch_kind::<P>(&batch.message) == kind)
                 && extend_batch(batch, envelope, &self.config.node)
         });
         self.batched += u64::from(is_joined);

@@ -91,9 +91,7 @@ impl<P: Simulated> Simulation<P> {
         }
         let mut ready = node.take_ready();
         // A failed commit discards the messages, although its writes may have reached the disk.
-        if self.is_ever_upgraded {
-            self.note_sent(id, &ready.outputs);
-        }
+        self.note_sent(id, &ready.outputs);
         let sim_node = self.nodes.get_mut(&id).expect("the node was found above");
         let is_durable = sim_node.commit_all(&mut ready);
         sim_node.note_dropped(&mut self.past);

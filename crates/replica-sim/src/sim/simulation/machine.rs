@@ -252,7 +252,7 @@ impl<P: Simulated> Simulation<P> {
         }
         // A node refuses a disk that has the deltas of a value without the value.
         if let Err(error) = self.try_restart(node) {
-            assert!(self.is_ever_upgraded, "{node} refuses its disk: {error}");
+            assert!(!P::BY_TIME, "{node} refuses its disk: {error}");
             self.nodes.entry(node).and_modify(|n| n.is_damaged = false);
             self.recover(node);
         }
@@ -276,10 +276,7 @@ impl<P: Simulated> Simulation<P> {
         self.run_on(node, state);
     }
 
-    pub(super) fn run_on(&mut self, node: NodeId, mut state: Node<P>) {
-        if self.starts_upgraded {
-            state.handle_upgraded();
-        }
+    pub(super) fn run_on(&mut self, node: NodeId, state: Node<P>) {
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.node = Some(state);
             sim_node.restarts += 1;
@@ -366,21 +363,6 @@ impl<P: Simulated> Simulation<P> {
     /// timestamps. See [`Node::handle_horizon`].
     pub fn raise_horizon(&mut self, node: NodeId, horizon: crdt::Timestamp) {
         self.input(node, |node, now| node.handle_horizon(horizon, now));
-    }
-
-    /// Tells `node` that no node runs version 0.1.0, so that it can use the newer features. Does
-    /// nothing if `node` is down or paused. See [`Node::handle_upgraded`].
-    pub fn upgrade(&mut self, node: NodeId) {
-        self.is_ever_upgraded = true;
-        if !self.is_paused(node) {
-            self.input(node, |node, _| node.handle_upgraded());
-        }
-    }
-
-    /// Calls [`upgrade`](Self::upgrade) for every node, and again whenever a node starts.
-    pub fn upgrade_all(&mut self) {
-        self.starts_upgraded = true;
-        self.node_ids().for_each(|node| self.upgrade(node));
     }
 
     /// Returns the correct wall-clock time, in milliseconds since the Unix epoch.

@@ -98,7 +98,6 @@ pub(super) struct ShardState<P: Policy> {
 impl<P: Policy> ShardState<P> {
     /// Installs a new state machine.
     pub(super) fn start(&mut self, mut partition: Partition<P>) {
-        partition.handle_upgraded();
         partition.watch_changes(!self.subscribers.is_empty());
         self.partition = Some(partition);
         self.has_failed = false;

@@ -15,7 +15,7 @@ const SYNC_INTERVAL_MS: u64 = 500;
 
 pub(crate) struct Cluster<P: Policy> {
     nodes: BTreeMap<NodeId, Node<P>>,
-    is_upgraded: bool,
+    has_layout: bool,
     elapsed_ms: u64,
     starts: u64,
     replies: Vec<Outcome<P::Cell>>,
@@ -25,10 +25,10 @@ pub(crate) struct Cluster<P: Policy> {
 
 impl<P: Policy> Cluster<P> {
     /// Starts three replicas and the forwarding node.
-    pub(crate) fn new(is_upgraded: bool) -> Self {
+    pub(crate) fn new(has_layout: bool) -> Self {
         let mut cluster = Self {
             nodes: BTreeMap::new(),
-            is_upgraded,
+            has_layout,
             elapsed_ms: 0,
             starts: 0,
             replies: Vec::new(),
@@ -37,7 +37,7 @@ impl<P: Policy> Cluster<P> {
         for id in 1..=3 {
             cluster.start(NodeId(id), Start::Bootstrap);
         }
-        if is_upgraded {
+        if has_layout {
             cluster.start(FORWARDER, Start::Recover);
         }
         cluster.idle(4);
@@ -115,7 +115,7 @@ impl<P: Policy> Cluster<P> {
             let serving = node.partitions().filter(|(_, p)| p.state() == State::Up);
             let is_replica = node.config().node != FORWARDER;
             serving.count() == usize::from(is_replica) * PARTITIONS as usize
-                && !node.layout().unwrap().is_changing()
+                && node.layout().is_none_or(|layout| !layout.is_changing())
         });
     }
 
@@ -144,10 +144,11 @@ impl<P: Policy> Cluster<P> {
         self.starts += 1;
         let now = self.now();
         let random = self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut node = Node::open(config, start, |_| None, random, now).unwrap();
-        if self.is_upgraded {
-            node.handle_upgraded();
-        }
+        let mut node = match start {
+            _ if self.has_layout => Node::open(config, start, |_| None, random, now).unwrap(),
+            Start::Bootstrap => Node::bootstrap(config, random, now).unwrap(),
+            _ => Node::recover(config, random, now).unwrap(),
+        };
         for (other, peer) in &mut self.nodes {
             peer.handle_reachable(id, true, now);
             node.handle_reachable(*other, true, now);

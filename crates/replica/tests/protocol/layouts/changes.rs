@@ -1,7 +1,7 @@
-//! Whole changes: growing and shrinking under load, restarts, the copy rate and the upgrade.
+//! Whole changes: growing and shrinking under load, restarts, and the copy rate.
 
 use replica::api::{PartitionId, RequestId};
-use replica::layout::{ApplyError, Change, Stage};
+use replica::layout::{Change, Stage};
 use replica::policies::register::RegisterWrite;
 use replica::protocol::Start;
 use replica::{Command, Config, Level, NodeId, Request};
@@ -14,13 +14,11 @@ use crate::sample;
 const NETWORK: [(&str, &str, u8); 1] = [(EVERYONE, EVERYONE, ALL)];
 
 fn with_partitions(nodes: u32, partitions: u32) -> World {
-    let mut world = World::before_upgrade(Config {
+    World::with(Config {
         partitions,
         chunk_keys: 16,
         ..Config::new(NodeId(1), nodes)
-    });
-    world.upgrade();
-    world
+    })
 }
 
 fn write_key(world: &mut World, name: char, number: usize) -> RequestId {
@@ -168,29 +166,4 @@ fn node_with_an_old_layout_forwards_to_the_new_replicas() {
         world.answer(read).and_then(value_of).as_deref(),
         Some(&b"value"[..])
     );
-}
-
-#[test]
-fn nodes_send_and_store_nothing_new_before_the_upgrade() {
-    let mut world = World::before_upgrade(Config::new(NodeId(1), 3));
-    world.put('A', "value", Level::Quorum);
-    let plan = world.propose('A', &to_abd());
-    assert_eq!(world.applied(plan), Some(&Err(ApplyError::NotUpgraded)));
-    world.wipe('B');
-    world.start('C', Start::Restore);
-    for _ in 0..40 {
-        assert!(world.in_flight().all(|message| !message.needs_upgrade()));
-        world.deliver(&NETWORK);
-        world.advance();
-    }
-    assert_eq!(
-        ['A', 'B', 'C'].map(|name| world.rows(name, PartitionId::LAYOUT)),
-        [0; 3]
-    );
-
-    world.upgrade();
-    world.prepare(EVERYONE, &to_abd());
-    world.heal(&[]);
-    assert!(world.serves('D'));
-    world.assert_holds(Some("value"));
 }

@@ -124,11 +124,10 @@ fn leaver_gets_a_turn_while_the_new_replicas_keep_the_key_busy() {
         .flat_map(|it| ["A", "AB", "BD", "ABD"].map(|names| (it, names)))
         .step_by(sample(7, 1))
     {
-        let mut world = World::before_upgrade(Config {
+        let mut world = World::with(Config {
             clock,
             ..Config::new(NodeId(1), 3)
         });
-        world.upgrade();
         world.prepare(EVERYONE, &to_abd());
         let waiting = put_if_absent(&mut world, 'C', "leaver");
         world.switch("ABCD");

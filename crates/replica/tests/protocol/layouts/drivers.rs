@@ -161,8 +161,7 @@ impl Scenario {
         config.request_timeout_ms = 60_000;
         let builder = Cluster::builder(nodes).configure(|it| it.clone_from(&config));
         let cluster = builder.build_for::<Register>().unwrap();
-        let mut world = World::before_upgrade(config);
-        world.upgrade();
+        let world = World::with(config);
         let sides = [String::new(), EVERYONE.into()];
         let (members, spare) = EVERYONE.split_at(nodes as usize);
         Self {

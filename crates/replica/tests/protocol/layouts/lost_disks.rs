@@ -82,12 +82,11 @@ fn change_from_one_replica_that_has_lost_its_disk_keeps_the_copies_once_loss_is_
 
 #[test]
 fn empty_replicas_that_can_recover_from_each_other_do_not_seal_an_epoch() {
-    let mut world = World::before_upgrade(Config {
+    let mut world = World::with(Config {
         write_quorum: 5,
         read_quorum: 1,
         ..Config::new(NodeId(1), 5)
     });
-    world.upgrade();
     world.prepare(EVERYONE, &Change::new().replace(5, 6));
     world.switch("A");
     for name in "BCDE".chars() {
@@ -102,12 +101,11 @@ fn empty_replicas_that_can_recover_from_each_other_do_not_seal_an_epoch() {
 
 /// Completes a write on all three replicas, and starts to replace B, which is declared dead.
 fn write_all_without_b() -> World {
-    let mut world = World::before_upgrade(Config {
+    let mut world = World::with(Config {
         write_quorum: 3,
         read_quorum: 1,
         ..Config::new(NodeId(1), 3)
     });
-    world.upgrade();
     let write = Request::new(put("value"), Level::Quorum);
     world.complete("ABC", write).expect("all replicas serve");
     world.prepare("ACD", &Change::new().replace(2, 4).dead(2));

@@ -35,7 +35,7 @@ type Sent = (char, char, MessageOf<Register>);
 pub(crate) type Rules<'r> = [(&'r str, &'r str, Kinds)];
 
 pub(crate) struct World {
-    config: Config,
+    pub(crate) config: Config,
     nodes: BTreeMap<char, Node<Register>>,
     pub(crate) disks: BTreeMap<(char, PartitionId), MemoryStorage>,
     wire: Vec<Sent>,
@@ -96,13 +96,11 @@ fn kind_of(message: &MessageOf<Register>) -> Kinds {
 impl World {
     /// Starts a cluster with one partition on `members` nodes. The other nodes have no seat.
     pub(crate) fn new(members: u32) -> Self {
-        let mut world = Self::before_upgrade(Config::new(NodeId(1), members));
-        world.upgrade();
-        world
+        Self::with(Config::new(NodeId(1), members))
     }
 
-    /// Starts the members of layout 0. Requests stay open for a minute.
-    pub(crate) fn before_upgrade(config: Config) -> Self {
+    /// Starts the members of layout 0, and the other nodes. Requests stay open for a minute.
+    pub(crate) fn with(config: Config) -> Self {
         let mut world = Self {
             config: Config {
                 durable: true,
@@ -123,16 +121,11 @@ impl World {
         for name in EVERYONE.chars().take(config.nodes as usize) {
             world.start(name, Start::Bootstrap);
         }
-        world
-    }
-
-    /// Upgrades the members, and starts the other nodes.
-    pub(crate) fn upgrade(&mut self) {
-        self.nodes.values_mut().for_each(Node::handle_upgraded);
-        for name in EVERYONE.chars().skip(self.config.nodes as usize) {
-            self.start(name, Start::Restore);
+        for name in EVERYONE.chars().skip(config.nodes as usize) {
+            world.start(name, Start::Restore);
         }
-        self.pass(300, EVERYONE, ALL);
+        world.pass(300, EVERYONE, ALL);
+        world
     }
 
     pub(crate) fn node(&self, name: char) -> &Node<Register> {

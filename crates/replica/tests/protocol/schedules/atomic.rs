@@ -5,7 +5,7 @@ use replica::protocol::Message;
 use replica::{ClockKind, Level, RequestError};
 
 use crate::schedules::{A, B, C};
-use crate::support::{Bench, Flight, Mode};
+use crate::support::{Bench, Flight};
 
 type Registers = Bench<Register>;
 
@@ -95,8 +95,6 @@ fn fence_outlives_a_restart_and_the_loss_of_a_disk() {
     for loses_disk in [false, true] {
         let mut bench = cluster();
         let (_, _, [write, _]) = put_below_a_ballot(&mut bench, Level::Quorum);
-        // C must learn of the upgrade from its disk or from its peers.
-        bench.mode = Mode::BeforeUpgrade;
         if loses_disk {
             bench.lose_data(C);
         } else {
@@ -106,7 +104,7 @@ fn fence_outlives_a_restart_and_the_loss_of_a_disk() {
             bench.tick(C);
             bench.run(|f| f.from == C || f.to == C);
         }
-        assert!(bench.is_up(C) && bench.node(C).is_upgraded());
+        assert!(bench.is_up(C));
         bench.lose_all();
         bench.arrive(write);
         let replies: Vec<_> = bench.bag.iter().map(Flight::kind).collect();
@@ -245,14 +243,6 @@ fn deadline_that_races_with_a_false_condition_is_kept() {
             .iter()
             .all(|n| bench.node(*n).expiring_count() == 1)
     );
-}
-
-#[test]
-fn operation_is_refused_until_all_nodes_are_upgraded() {
-    let mut bench: Registers = Bench::in_mode(Mode::BeforeUpgrade, 3, |_| ());
-    let request = bench.start_write(A, lock("a"), Level::Quorum);
-    assert_eq!(bench.failure(request), &RequestError::NotUpgraded);
-    assert!(bench.bag.is_empty());
 }
 
 #[test]

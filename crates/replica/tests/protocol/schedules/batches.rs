@@ -15,15 +15,12 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn new(is_upgraded: bool, change: impl Fn(&mut Config)) -> Self {
+    fn new(change: impl Fn(&mut Config)) -> Self {
         let start = |id| {
             let mut config = Config::new(NodeId(id), 3);
             change(&mut config);
             let mut node = Node::bootstrap(config, id.into(), Now::default()).expect("valid");
             node.batch_writes(true);
-            if is_upgraded {
-                node.handle_upgraded();
-            }
             node
         };
         Self {
@@ -98,7 +95,7 @@ fn body(message: &mut MessageOf<Lww>) -> &mut Message {
 
 #[test]
 fn pending_writes_become_bounded_batches_and_complete_in_order() {
-    let mut nodes = Nodes::new(true, |_| ());
+    let mut nodes = Nodes::new(|_| ());
     (0..100).for_each(|key| nodes.put(1, &key.to_string(), b"v"));
     assert_eq!(nodes.pass(1, 2), [("writes", 64), ("writes", 36)]);
     let acknowledgements = [("acknowledgements", 64), ("acknowledgements", 36)];
@@ -111,18 +108,8 @@ fn pending_writes_become_bounded_batches_and_complete_in_order() {
 }
 
 #[test]
-fn nodes_send_no_batch_before_the_upgrade() {
-    let mut nodes = Nodes::new(false, |_| ());
-    ["a", "b"]
-        .into_iter()
-        .for_each(|key| nodes.put(1, key, b"v"));
-    assert_eq!(nodes.pass(1, 2), [("write", 1); 2]);
-    assert_eq!(nodes.pass(2, 1), [("acknowledged", 1); 2]);
-}
-
-#[test]
 fn large_write_travels_alone_and_the_message_size_limit_bounds_a_batch() {
-    let mut nodes = Nodes::new(true, |config| config.chunk_bytes = 2 << 10);
+    let mut nodes = Nodes::new(|config| config.chunk_bytes = 2 << 10);
     for (key, bytes) in [1, 1, 1, 600, 1, 1].into_iter().enumerate() {
         nodes.put(1, &key.to_string(), &vec![0; bytes]);
     }
@@ -132,7 +119,7 @@ fn large_write_travels_alone_and_the_message_size_limit_bounds_a_batch() {
 
 #[test]
 fn write_that_loses_within_a_batch_is_not_acknowledged_and_is_reissued() {
-    let mut nodes = Nodes::new(true, |_| ());
+    let mut nodes = Nodes::new(|_| ());
     (0..9).for_each(|_| nodes.put(2, "c", b"earlier"));
     nodes.take(2, 1);
     ["a", "b", "c", "d", "e"]
@@ -150,7 +137,7 @@ fn write_that_loses_within_a_batch_is_not_acknowledged_and_is_reissued() {
 
 #[test]
 fn batch_that_is_too_long_or_whose_dots_overflow_is_ignored() {
-    let mut nodes = Nodes::new(true, |_| ());
+    let mut nodes = Nodes::new(|_| ());
     ["a", "b"]
         .into_iter()
         .for_each(|key| nodes.put(1, key, b"v"));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 use crate::schedules::{A, B, C};
-use crate::support::{Bench, Flight, Mode};
+use crate::support::{Bench, Flight};
 
 thread_local! {
     /// The number of members in all sets that this thread has weighed.
@@ -197,15 +197,6 @@ fn write_beyond_the_size_limit_changes_nothing_in_place() {
 }
 
 #[test]
-fn whole_values_are_sent_until_all_nodes_are_upgraded() {
-    let mut bench: Sets = Bench::in_mode(Mode::BeforeUpgrade, 3, |_| ());
-    write(&mut bench, A, Change::Add(0..500));
-    add(&mut bench, A, 500);
-    bench.get_at(A, "k", Level::Quorum);
-    assert!(!bench.bag.iter().any(|f| f.envelope.message.needs_upgrade()));
-}
-
-#[test]
 fn range_of_events_is_restored_from_one_row_and_removed_with_it() {
     let log_rows = |bench: &Sets| {
         let mut rows = 0;
@@ -261,7 +252,6 @@ fn events_of_several_keys_in_one_batch_are_restored_with_their_keys() {
         unix_ms: 1,
     };
     let mut node: Partition = Partition::bootstrap(config.clone(), 1, now).expect("valid");
-    node.handle_upgraded();
     for id in 0..1_000 {
         let put = Command::put(format!("key {}", id / 2 % 300).into(), "v".into());
         node.handle_request(RequestId(id), Request::new(put, Level::One), now);

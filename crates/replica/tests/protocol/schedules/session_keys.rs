@@ -81,15 +81,15 @@ fn read_waits_only_for_the_missing_writes_of_its_own_key() {
 }
 
 #[test]
-fn released_versions_decode_a_token_with_keys_and_find_every_dependency() {
-    type Released = (
+fn token_with_keys_keeps_the_stored_format_and_every_dependency() {
+    type Stored = (
         Timestamp,
         Timestamp,
         BTreeMap<PartitionId, (CausalContext, CausalContext)>,
     );
     let (_, session) = with_writes_only_at_c();
     let bytes = session.token().to_bytes();
-    let ((_, _, partitions), rest): (Released, _) =
+    let ((_, _, partitions), rest): (Stored, _) =
         postcard::take_from_bytes(&bytes).expect("the same format");
     assert!(rest.is_empty());
     let (read, written) = &partitions[&PartitionId(0)];

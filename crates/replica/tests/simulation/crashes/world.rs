@@ -40,14 +40,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Creates nodes that are upgraded and hedge their reads, as in the runtime and the server.
+    /// Creates nodes that hedge their reads, as in the runtime and the server.
     pub(crate) fn new() -> Self {
         Self::bootstrap(Mode::Shipped)
     }
 
-    /// Creates nodes that are not upgraded and do not hedge their reads.
-    pub(crate) fn before_upgrade() -> Self {
-        Self::bootstrap(Mode::BeforeUpgrade)
+    /// Creates nodes that do not hedge their reads.
+    pub(crate) fn unhedged() -> Self {
+        Self::bootstrap(Mode::Unhedged)
     }
 
     fn bootstrap(mode: Mode) -> Self {

@@ -115,7 +115,7 @@ struct Sent {
 #[derive(Debug)]
 pub(crate) struct Nodes {
     config: Config,
-    is_before_upgrade: bool,
+    is_unhedged: bool,
     states: Vec<Known>,
     states_by_text: BTreeMap<u128, NodeState>,
     parcels: Vec<Sent>,
@@ -149,7 +149,7 @@ impl Live {
 }
 
 impl Nodes {
-    pub(crate) fn new(nodes: u32, durable: bool, is_before_upgrade: bool) -> Self {
+    pub(crate) fn new(nodes: u32, durable: bool, is_unhedged: bool) -> Self {
         let mut config = Config::new(NodeId(1), nodes);
         // Nothing is sent again by itself and nothing times out: what is lost stays lost.
         config.resend_ms = 1 << 40;
@@ -159,7 +159,7 @@ impl Nodes {
         config.restart_patience_ms = 0;
         Self {
             config,
-            is_before_upgrade,
+            is_unhedged,
             states: Vec::new(),
             states_by_text: BTreeMap::new(),
             parcels: Vec::new(),
@@ -326,10 +326,7 @@ impl Nodes {
 
     /// Puts a partition that has just started into the scenario's mode.
     fn in_mode(&self, mut partition: Partition) -> Partition {
-        if !self.is_before_upgrade {
-            partition.handle_upgraded();
-            partition.hedge_reads(true);
-        }
+        partition.hedge_reads(!self.is_unhedged);
         partition
     }
 

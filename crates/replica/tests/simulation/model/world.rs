@@ -43,8 +43,8 @@ pub(crate) struct Scenario {
     /// Whether the key must stay absent once a delete was acknowledged: nothing is written beside it or
     /// after.
     pub(crate) deletes_for_good: bool,
-    /// Whether the nodes run without the upgrade and without hedged reads.
-    pub(crate) is_before_upgrade: bool,
+    /// Whether the nodes run without hedged reads.
+    pub(crate) is_unhedged: bool,
     /// Whether the search must reach a hedged read that queries the remaining replicas.
     pub(crate) must_hedge: bool,
     pub(crate) budget: Budget,
@@ -130,7 +130,7 @@ impl World {
         let nodes = Mutex::new(Nodes::new(
             scenario.nodes as u32,
             are_durable,
-            scenario.is_before_upgrade,
+            scenario.is_unhedged,
         ));
         Self { scenario, nodes }
     }

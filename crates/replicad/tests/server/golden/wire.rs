@@ -321,8 +321,8 @@ fn errors() -> Vec<RequestError> {
             limit: 200,
         },
     ];
-    // The last kind, `Panicked`, travels as another.
-    check_all_kinds_but_last(&errors, 7);
+    // The test program `messages` has the other kinds.
+    check_all_kinds_but_last(&errors, 6);
     errors
 }
 

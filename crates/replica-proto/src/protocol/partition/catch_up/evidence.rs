@@ -69,7 +69,7 @@ impl<P: Policy> Partition<P> {
                 fences,
             };
         }
-        if cx.local.is_upgraded() && (P::EXPIRES || P::OFFERS_ATOMIC) {
+        if P::EXPIRES || P::OFFERS_ATOMIC {
             Message::ExtendedSyncAnswer {
                 answer: Box::new(answer),
                 unix_ms: cx.now.unix_ms,

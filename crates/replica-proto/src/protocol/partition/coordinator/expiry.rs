@@ -24,7 +24,7 @@ impl Sweep {
     /// Removes one batch of expired values and one of remains. The node must be serving.
     pub(super) fn run<P: Policy>(&mut self, cx: &mut Context<P>, writes: &Writes<P>) {
         self.due_ms = None;
-        if !P::EXPIRES || !cx.local.is_upgraded() {
+        if !P::EXPIRES {
             return;
         }
         let rank = rank(cx);

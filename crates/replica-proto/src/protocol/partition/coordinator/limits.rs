@@ -73,9 +73,6 @@ fn check_execute<P: Policy>(
     request: &Request<P::Write>,
     mode: Mode,
 ) -> Result<(), RequestError> {
-    if !cx.local.is_upgraded() {
-        return Err(RequestError::NotUpgraded);
-    }
     if request.operation.is_some() || request.level == Level::Sloppy {
         return Err(RequestError::ExecuteNotOffered);
     }

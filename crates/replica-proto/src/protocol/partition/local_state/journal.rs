@@ -139,8 +139,8 @@ impl Journal {
 
     /// Records a new event. The causal context, which is part of the metadata, contains it too.
     ///
-    /// With `shares_row`, the event continues the row of its writer's previous event if it can.
-    pub(super) fn note_event(&mut self, dot: Dot, key: Bytes, shares_row: bool) {
+    /// The event continues the row of its writer's previous event if it can.
+    pub(super) fn note_event(&mut self, dot: Dot, key: Bytes) {
         let Some(unsaved) = &mut self.unsaved else {
             return;
         };
@@ -152,7 +152,7 @@ impl Journal {
         {
             let open = &mut self.open[at];
             let follows = open.range.last.checked_add(1) == Some(dot.counter);
-            if shares_row && follows && open.row.len() < RANGE_BYTES {
+            if follows && open.row.len() < RANGE_BYTES {
                 if open.key != key {
                     open.end_run();
                     open.key = key;

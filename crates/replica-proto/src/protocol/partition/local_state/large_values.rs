@@ -30,7 +30,7 @@ impl<C> Update<C> {
 impl<P: Policy> LocalState<P> {
     /// Returns whether `key` has a history. Starts one if the value is large.
     pub(crate) fn track(&mut self, key: &Bytes) -> bool {
-        if P::BY_TIME || P::Cell::PROVES_ITSELF || !self.is_upgraded || self.is_gossip {
+        if P::BY_TIME || P::Cell::PROVES_ITSELF || self.is_gossip {
             return false;
         }
         if self.histories.contains_key(key) {

@@ -146,7 +146,7 @@ async fn joining_names_an_old_seed_another_cluster_name_and_a_silent_seed() {
     old.versions.max = LAYOUT_VERSION - 1;
     let _old = TcpTransport::start_on(listeners.remove(0), old, recorder().0);
     let joined = join(&nodes[0].1, &joiner, None, Duration::ZERO).await;
-    assert_eq!(joined, Err(JoinError::NotUpgraded));
+    assert_eq!(joined, Err(JoinError::NotReady));
 
     let other = TransportOptions::new(TWO, "other", "", Vec::new());
     let _other = TcpTransport::start_on(listeners.remove(0), other, recorder().0);
