@@ -75,13 +75,14 @@ pub use checksum::{checksum, checksum_of};
 pub use clock::Now;
 pub use layout_agent::LayoutMessage;
 pub use message::{
-    Envelope, Extent, HintMessage, Message, StoreListing, SyncAnswer, map_values, visit_values,
+    Envelope, Extent, FenceReport, HintMessage, Message, StoreListing, SyncAnswer, map_values,
+    visit_values,
 };
 pub use node::{
     Header, HistoryMessage, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start,
 };
 #[doc(hidden)]
-pub use node::{Patience, Pressure};
+pub use node::{Patience, Pressure, Signal, Size};
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };

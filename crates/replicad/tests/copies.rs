@@ -118,6 +118,8 @@ fn sync_answer<S: StringPolicy>(values: &[Bytes]) -> MessageOf<S> {
         closed: Arc::default(),
         operations: Vec::new(),
         unix_ms: 0,
+        wall_clock_ms: 0,
+        fence: crdt::Timestamp(0),
     }))
 }
 

@@ -180,8 +180,8 @@ pub struct Config {
 /// Gossip mode omits the parts of the protocol that need to hear from all replicas. Tombstones are
 /// therefore never removed, and the log of writes is trimmed only by size.
 ///
-/// If [`Config::nodes`] is [`MAX_NODES`], a node may have any ID but 0. Versions up to 0.1.4 reject
-/// the higher IDs, and [`node_of`](crate::api::node_of) does not apply to them.
+/// If [`Config::nodes`] is [`MAX_NODES`], a node may have any ID but 0.
+/// [`node_of`](crate::api::node_of) does not apply to the IDs above that number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gossip {
     /// The number of random peers with which a node runs anti-entropy in each

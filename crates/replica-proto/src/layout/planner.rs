@@ -255,10 +255,6 @@ impl Layout {
         let mut remaining = BTreeSet::new();
         let mut dead_can_serve = false;
         let mut sealing = |set: &ReplicaSet, usual: u32| {
-            // Versions up to 0.1.2 can make such a plan too, and must find it equal.
-            if change.accepts_loss {
-                return usual;
-            }
             let seals = set.quorums().sealing_among(live(set) as usize) as u32;
             dead_can_serve |= seals < usual;
             seals.min(usual)

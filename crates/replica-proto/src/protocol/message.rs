@@ -292,29 +292,14 @@ pub enum Message<C = StoredCell> {
     },
     /// Replies to a [`Message::Write`] that the replica has merged but cannot acknowledge, because
     /// it has promised a ballot (the *fence*) to an atomic operation.
-    ///
-    /// If the write's timestamp is above `fence`, this reply means [`Message::Superseded`].
     Fenced {
         /// The dot of the write.
         dot: Dot,
-        /// An upper bound on the ballots that the replica has promised for the key.
-        ///
-        /// Two values have a special meaning. `u64::MAX` means that the replica cannot tell whether
-        /// an atomic operation has read the write. `u64::MAX - 1` means that the replica made its
-        /// promise before the write arrived, and so has never confirmed the write.
-        fence: Timestamp,
+        /// What the replica knows about the fate of the write.
+        report: FenceReport,
         /// The greatest of three timestamps: the highest ballot that the replica may have promised
         /// for the key, the timestamp of the key's entry, and the replica's clock.
         time: Timestamp,
-    },
-    /// A [`Message::SyncAnswer`] with the extra fields that expiry and atomic operations need.
-    ExtendedSyncAnswer {
-        /// The reply.
-        answer: Box<SyncAnswer<C>>,
-        /// The sender's wall-clock time in milliseconds since the Unix epoch.
-        unix_ms: u64,
-        /// The highest ballot that the sender has promised for any key.
-        fence: Timestamp,
     },
     /// A [`Message::SyncAnswer`] without entries, in a partition whose replicas have changed.
     ///
@@ -326,9 +311,6 @@ pub enum Message<C = StoredCell> {
         /// Whether the sender has stopped serving, and has every write that it acknowledged in
         /// earlier epochs.
         is_sealed: bool,
-        /// An upper bound on the ballots that the sender has promised for the keys that are not in
-        /// `fences`.
-        fence: Timestamp,
         /// The sender's latest promises to atomic operations. Each consists of a key, the promised
         /// ballot and the ballot's coordinator.
         fences: Vec<(Bytes, Timestamp, ReplicaId)>,
@@ -354,6 +336,19 @@ pub enum Message<C = StoredCell> {
         /// The delta of each key. A delta also covers the writes that its value has replaced.
         listings: Vec<StoreListing<C>>,
     },
+}
+
+/// What a replica reports about a write that a fence keeps it from confirming.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FenceReport {
+    /// An atomic operation may have overwritten the write unread. The timestamp is an upper bound
+    /// on the ballots that the replica has promised for the key. For a write above it, the report
+    /// means [`Message::Superseded`].
+    Skipped(Timestamp),
+    /// The replica made its promise before the write arrived, and so has never confirmed the write.
+    Excluded,
+    /// The replica cannot tell whether an atomic operation has read the write.
+    Unknown,
 }
 
 /// A key, the latest ballot that was promised for it, and the ballot's coordinator.
@@ -411,6 +406,13 @@ pub struct SyncAnswer<C = StoredCell> {
     /// The sender's current clock reading, in milliseconds since the Unix epoch. It is 0 if the
     /// sender's clock does not follow physical time.
     pub unix_ms: u64,
+    /// The sender's wall-clock time in milliseconds since the Unix epoch, which bounds the expiry
+    /// of values. It is 0 if the policy has neither expiry nor atomic operations, and in a
+    /// [`Message::Handover`].
+    pub wall_clock_ms: u64,
+    /// An upper bound on the ballots that the sender has promised. It need not cover the keys that
+    /// a [`Message::Handover`] lists.
+    pub fence: Timestamp,
 }
 
 /// How much of the requester's missing data a [`SyncAnswer`] contains.
@@ -439,9 +441,7 @@ impl<C> Message<C> {
                 listing.as_deref().map_or(&[], std::slice::from_ref)
             }
             Self::SyncAnswer(answer) => &answer.listings,
-            Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
-                &answer.listings
-            }
+            Self::Handover { answer, .. } => &answer.listings,
             Self::TransferAnswer { listings, .. }
             | Self::Writes { listings, .. }
             | Self::Repairs { listings } => listings,
@@ -477,9 +477,7 @@ impl<C> Message<C> {
                 ..
             } => std::slice::from_mut(Arc::make_mut(listing)),
             Self::SyncAnswer(answer) => &mut answer.listings,
-            Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
-                &mut answer.listings
-            }
+            Self::Handover { answer, .. } => &mut answer.listings,
             Self::TransferAnswer { listings, .. }
             | Self::Writes { listings, .. }
             | Self::Repairs { listings } => listings,
@@ -519,7 +517,6 @@ pub const fn is_bulk<C>(message: &Message<C>) -> bool {
         | Message::Probe { .. }
         | Message::SyncRequest { .. }
         | Message::SyncAnswer(_)
-        | Message::ExtendedSyncAnswer { .. }
         | Message::Handover { .. }
         | Message::TransferRequest { .. }
         | Message::TransferAnswer { .. } => true,
@@ -560,6 +557,8 @@ mod tests {
             closed: Arc::default(),
             operations: Vec::new(),
             unix_ms: 0,
+            wall_clock_ms: 0,
+            fence: Timestamp(0),
         };
         let pair = || vec![(*one).clone(), (*one).clone()];
         let listing_write = Message::Write {

@@ -29,8 +29,8 @@ use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;
 use fetch_window::FetchWindow;
-use flow::{Charge, Links, Queue, Signal, Windows};
-pub use flow::{Patience, Pressure};
+use flow::{Charge, Links, Queue, Windows};
+pub use flow::{Patience, Pressure, Signal, Size};
 use forwarding::Forwards;
 pub use history::HistoryMessage;
 pub(crate) use history::Source;
@@ -353,10 +353,9 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         self.now = now;
-        if let Some(signal) = Signal::of(&message) {
-            return self.handle_signal(from, signal, now);
+        if !matches!(message, NodeMessage::Signal(_)) {
+            self.links.note_message(from);
         }
-        self.links.note_message(from);
         if !self.expand(from, &mut message) {
             return;
         }
@@ -384,7 +383,6 @@ impl<P: Policy> Node<P> {
                 self.release_any(now);
             }
             NodeMessage::Answer { number, result } => {
-                let result = result.map_err(RequestError::into_received);
                 let next = self
                     .forwards
                     .note_answer(from, number, result, &self.config, now);
@@ -398,6 +396,7 @@ impl<P: Policy> Node<P> {
                 self.with_agent(now, |agent| agent.handle_message(from, *message, now));
             }
             NodeMessage::History(message) => self.handle_history(from, *message),
+            NodeMessage::Signal(signal) => self.handle_signal(from, signal, now),
         }
     }
 

@@ -150,7 +150,7 @@ impl Admission {
             return false;
         };
         let is_whole = match envelope.message {
-            Message::SyncAnswer(_) | Message::ExtendedSyncAnswer { .. } if self.may_catch_up => {
+            Message::SyncAnswer(_) if self.may_catch_up => {
                 return true;
             }
             Message::Write { .. } | Message::WriteBack { .. } => true,
@@ -215,7 +215,6 @@ fn carries_entries<C, W>(message: &NodeMessage<C, W>) -> bool {
             | Message::Repairs { .. }
             | Message::WriteBack { .. }
             | Message::SyncAnswer(_)
-            | Message::ExtendedSyncAnswer { .. }
             | Message::TransferAnswer { .. }
     )
 }

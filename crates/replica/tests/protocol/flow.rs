@@ -20,9 +20,8 @@ struct Flight {
 }
 
 impl Flight {
-    /// Unless a write is forwarded, each `Life` belongs to flow control.
     const fn is_signal(&self) -> bool {
-        matches!(self.message, NodeMessage::Life { .. })
+        matches!(self.message, NodeMessage::Signal(_))
     }
 
     fn replication(&self) -> Option<&Message<<Lww as replica::Policy>::Cell>> {
@@ -451,10 +450,7 @@ fn absurd_report_of_slowness_fails_no_request() {
     let mut trio = Trio::with(&four_nodes(), arrives);
     let (key, owners) = trio.key_with(is_forwarded);
     for owner in owners {
-        let report = NodeMessage::Life {
-            number: u64::MAX - 6,
-            life: u64::MAX,
-        };
+        let report = NodeMessage::Signal(replica::protocol::Signal::Slow(u64::MAX));
         trio.nodes[0].handle_message(owner, report, trio.now);
     }
     trio.put(key, 10, Level::Quorum);

@@ -186,7 +186,7 @@ fn peer_whose_signals_are_lost_gets_neither_a_baseline_nor_an_abbreviated_messag
             message,
             NodeMessage::History(_) | NodeMessage::Replication { .. }
         ));
-        matches!(message, NodeMessage::Life { .. })
+        matches!(message, NodeMessage::Signal(_))
     };
     swarm.churn(20);
     swarm.run_with_writes(12_000);

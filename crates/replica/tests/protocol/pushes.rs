@@ -40,7 +40,7 @@ impl<P: Policy> Pair<P> {
         (0..2).for_each(|node| pair.take_outputs(node));
         for _ in 0..10 {
             pair.tick();
-            let is_signal = |it: &Flight<P>| matches!(it.2, NodeMessage::Life { .. });
+            let is_signal = |it: &Flight<P>| matches!(it.2, NodeMessage::Signal(_));
             pair.flights.retain(|it| !(loses_signals && is_signal(it)));
             pair.deliver();
         }

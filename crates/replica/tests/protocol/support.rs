@@ -32,7 +32,7 @@ impl<C> Flight<C> {
             Message::Hello { .. } => "hello",
             Message::HelloAnswer { .. } => "hello answer",
             Message::SyncRequest { .. } => "sync request",
-            Message::SyncAnswer(_) | Message::ExtendedSyncAnswer { .. } => "sync answer",
+            Message::SyncAnswer(_) => "sync answer",
             Message::Delta { .. } => "delta",
             Message::DeltaRefused { .. } => "delta refused",
             Message::Prepare { .. } => "prepare",

@@ -7,11 +7,10 @@ use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
 use proptest::prelude::*;
 use replica::api::{Execution, Floor, Met, Mode, RequestId};
 use replica::policies::register::{DeadlineCondition, Expiry, Register, RegisterWrite, Step};
-use replica::protocol::{Extent, Message, Node, NodeMessage, NodeOutput, SyncAnswer};
+use replica::protocol::{FenceReport, Message, Node, NodeMessage, NodeOutput, Signal, Size};
 use replica::{Command, Level, NodeId, Outcome, Policy, Request, RequestError};
 use replicad::node::wire::{KeyspaceMessage, PeerMessage};
 use replicad::policies::{RecordCell, RecordStep, RecordWrite, Records, ScanRange};
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Arc, LazyLock};
 
@@ -191,20 +190,6 @@ fn new_kinds() -> Vec<Message<RecordCell>> {
     let with_knowledge = true;
     let fence = Timestamp(5);
     let time = Timestamp(6);
-    let answer = Box::new(SyncAnswer {
-        to: ReplicaId(1),
-        life: 7,
-        reconciled: true,
-        returning: false,
-        knowledge: Arc::default(),
-        listings: Vec::new(),
-        extent: Extent::Complete,
-        promises: None,
-        retired: BTreeMap::new(),
-        closed: Arc::default(),
-        operations: Vec::new(),
-        unix_ms: 8,
-    });
     vec![
         Message::Delta {
             dot,
@@ -233,11 +218,10 @@ fn new_kinds() -> Vec<Message<RecordCell>> {
             is_withdrawn: false,
         },
         Message::Refused { read, fence },
-        Message::Fenced { dot, fence, time },
-        Message::ExtendedSyncAnswer {
-            answer,
-            unix_ms: 9,
-            fence,
+        Message::Fenced {
+            dot,
+            report: FenceReport::Skipped(fence),
+            time,
         },
     ]
 }
@@ -256,6 +240,9 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
         RequestError::ExecuteNotOffered,
         RequestError::AtomicNotOffered,
         RequestError::Preempted,
+        RequestError::Panicked {
+            message: "p".into(),
+        },
     ];
     let mut found: Vec<_> = new_kinds().iter().map(hex).collect();
     let moving = RequestError::Moving {
@@ -269,6 +256,16 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
         Message::Acknowledgements { first, count: 3 },
     ];
     found.extend(batches.iter().map(hex));
+    let signals = [
+        Signal::Mark(Size::Large, 7),
+        Signal::Acknowledgement(Size::Small, 7),
+        Signal::Congested(7),
+        Signal::Slow(7),
+        Signal::Pause(replica::api::PartitionId(7)),
+    ];
+    found.push(hex(
+        &signals.map(NodeMessage::<RecordCell, RecordWrite>::Signal)
+    ));
     assert_eq!(found, frozen()[4..]);
 }
 
@@ -276,7 +273,7 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
 fn batch_of_pushes_keeps_its_bytes() {
     let listings = new_kinds()[0].listings().to_vec();
     let batch = Message::Repairs { listings };
-    assert_eq!(hex(&batch), "1b0100016b000001010101010000");
+    assert_eq!(hex(&batch), "1a0100016b000001010101010000");
 }
 
 #[test]

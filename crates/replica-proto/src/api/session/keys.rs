@@ -1,8 +1,8 @@
 //! Records in a token which key a write has changed, so that other keys do not wait for it.
 //!
-//! The token keeps the dots of a key under a partition ID that no cluster has. Versions up to 0.1.2
-//! carry such an entry along, and ignore it. An entry only states a fact about its dots, so no
-//! later request invalidates it. Without the entry, the dots count for the whole partition.
+//! The token keeps the dots of a key under a partition ID that no cluster has. An entry only
+//! states a fact about its dots, so no later request invalidates it. Without the entry, the dots
+//! count for the whole partition.
 
 use crdt::causal::{CausalContext, Cell};
 use crdt::{Lattice as _, Timestamp};

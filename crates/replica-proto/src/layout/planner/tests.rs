@@ -305,12 +305,12 @@ fn live_majority_that_has_every_write_needs_no_accepted_loss() {
 }
 
 #[test]
-fn plan_that_accepts_loss_has_the_warnings_of_released_versions() {
+fn plan_that_accepts_loss_warns_of_no_risk_if_the_survivors_have_every_write() {
     let change = Change::new().replace(2, 4).dead(2).accept_loss();
     let planned = plan(&with_write_quorum(3, 3), change);
-    assert!(!planned.warnings().contains(&Warning::DeadNodesMustStayDown));
+    assert!(planned.warnings().contains(&Warning::DeadNodesMustStayDown));
     let at_risk = Warning::AcknowledgedWritesAtRisk { partitions: 1 };
-    assert!(planned.warnings().contains(&at_risk));
+    assert!(!planned.warnings().contains(&at_risk));
 }
 
 #[test]

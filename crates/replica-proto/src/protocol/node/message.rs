@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(doc)]
 use super::Node;
+use super::Signal;
 use super::history::{HistoryMessage, Tag};
 use crate::api::{Outcome, PartitionId, Policy, Request, RequestError};
 use crate::protocol::{Envelope, LayoutMessage, Partition};
@@ -82,6 +83,8 @@ pub enum NodeMessage<C, W> {
     /// The message either reports that the sender dropped a message because it lacked the omitted
     /// history, or gives a forwarding node the surviving events of the sealed incarnations.
     History(Box<HistoryMessage>),
+    /// A message of flow control, which measures a link or asks the receiver to slow down.
+    Signal(Signal),
 }
 
 /// The header of a [`NodeMessage::Replication`].

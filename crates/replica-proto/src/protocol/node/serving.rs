@@ -98,7 +98,6 @@ impl<P: Policy> Node<P> {
     }
 
     pub(super) fn answer_peer(&mut self, (to, boot_id, number): Asked, result: Answer<P>) {
-        let result = result.map_err(|error| error.into_sent(self.config.node));
         self.serving.note_served((to, boot_id, number), &result);
         self.send(to, NodeMessage::Answer { number, result });
     }

@@ -46,8 +46,6 @@ enum Outcome {
     Issued {
         event: Dot,
         seen: SmallVec<[Dot; 1]>,
-        /// False if the coordinator runs version 0.1.1, which does not name those writes.
-        is_named: bool,
     },
 }
 
@@ -98,11 +96,9 @@ impl BallotLog {
                     skipping.retain(|tied| !seen.contains(tied));
                     heir = *event;
                 }
-                Outcome::Issued {
-                    event, is_named, ..
-                } if entry.shown <= time => {
+                Outcome::Issued { event, .. } if entry.shown <= time => {
                     skipping.push(*event);
-                    is_excluded |= *is_named && entry.shown < time;
+                    is_excluded |= entry.shown < time;
                 }
                 _ => {}
             }
@@ -155,22 +151,12 @@ impl BallotLog {
 
     /// Records the `event` of a ballot and the events that its delta covers. Returns the writes
     /// that have waited for the ballot.
-    pub(super) fn issue(
-        &mut self,
-        ballot: Ballot,
-        event: Dot,
-        covered: &[Dot],
-        is_named: bool,
-    ) -> Vec<Waiter> {
+    pub(super) fn issue(&mut self, ballot: Ballot, event: Dot, covered: &[Dot]) -> Vec<Waiter> {
         self.make_room();
         let promise = self.entries.get(&ballot);
         let shown = promise.map_or(Timestamp(u64::MAX), |entry| entry.shown);
         let seen = covered.iter().copied().filter(|it| *it != event).collect();
-        let outcome = Outcome::Issued {
-            event,
-            seen,
-            is_named,
-        };
+        let outcome = Outcome::Issued { event, seen };
         waiters(self.entries.insert(ballot, Entry { shown, outcome }))
     }
 
@@ -227,7 +213,7 @@ mod tests {
         let ballot = (KEY, Timestamp(time), ReplicaId(2));
         let event = Dot::new(ballot.2, time);
         log.open(ballot.clone(), Timestamp(0), 0);
-        log.issue(ballot, event, seen, true);
+        log.issue(ballot, event, seen);
         event
     }
 

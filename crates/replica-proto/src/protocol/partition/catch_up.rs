@@ -85,7 +85,7 @@ impl<P: Policy> Partition<P> {
 
         let is_learner = self.cx.members.role_of(from) == Some(Role::Learner);
         let (listings, extent) = if want_entries {
-            self.entries_for(sender, remote, is_learner)
+            self.entries_for(remote, is_learner)
         } else {
             (Vec::new(), Extent::KnowledgeOnly)
         };
@@ -115,7 +115,7 @@ impl<P: Policy> Partition<P> {
             return;
         }
         if let Some(clock) = self.cx.clock_of(from) {
-            clock.note_reply(answer.unix_ms.max(origin.unix_ms));
+            clock.note_reply(answer.unix_ms.max(answer.wall_clock_ms));
         }
         if !self.check_history(origin, answer) {
             return;

@@ -20,8 +20,6 @@ pub(super) struct Origin<'m> {
     pub(super) sender: ReplicaId,
     pub(super) clock: Timestamp,
     pub(super) view: &'m Arc<OwnerView>,
-    /// The sender's wall-clock time, or zero if it is unknown.
-    pub(super) unix_ms: u64,
     /// Whether the sender has stopped serving the previous epoch.
     pub(super) is_sealed: bool,
 }
@@ -138,7 +136,6 @@ impl<P: Policy> Partition<P> {
             sender,
             clock,
             view: &envelope.view,
-            unix_ms: 0,
             is_sealed: false,
         };
         match envelope.message {
@@ -163,31 +160,22 @@ impl<P: Policy> Partition<P> {
                 want_entries,
             } => self.handle_sync_request(&origin, life, &knowledge, want_entries),
             Message::SyncAnswer(answer) => {
-                self.handle_sync_answer(&origin, &answer);
-            }
-            Message::ExtendedSyncAnswer {
-                answer,
-                unix_ms,
-                fence,
-            } => {
                 // A node that may have lost its promises takes over those of its sources.
                 if matches!(state, State::Recovering | State::Returning) {
-                    cx.fences.raise_all(fence.min(clock));
+                    cx.fences.raise_all(answer.fence.min(clock));
                 }
-                origin.unix_ms = unix_ms;
                 self.handle_sync_answer(&origin, &answer);
             }
             Message::Handover {
                 answer,
                 is_sealed,
-                fence,
                 fences,
             } => {
                 if matches!(
                     state,
                     State::Recovering | State::Returning | State::Entering
                 ) {
-                    cx.fences.raise_all(fence.min(clock));
+                    cx.fences.raise_all(answer.fence.min(clock));
                     for fence in fences.iter().filter(|(_, ballot, _)| *ballot <= clock) {
                         cx.fences.take_over(fence);
                     }

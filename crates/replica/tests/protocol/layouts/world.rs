@@ -84,7 +84,6 @@ fn kind_of(message: &MessageOf<Register>) -> Kinds {
             | Message::HelloAnswer { .. }
             | Message::SyncRequest { .. }
             | Message::SyncAnswer(_)
-            | Message::ExtendedSyncAnswer { .. }
             | Message::Handover { .. }
             | Message::TransferRequest { .. }
             | Message::TransferAnswer { .. },

@@ -142,8 +142,8 @@ fn low_watermark_stays_below_an_open_ballot() {
     bench.hint(A, C, true);
     bench.deliver(|f| f.goes(A, C));
     let answer = bench.take(|f| f.kind() == "sync answer").remove(0).envelope;
-    let Message::ExtendedSyncAnswer { answer: body, .. } = answer.message else {
-        panic!("registers use the extended reply");
+    let Message::SyncAnswer(body) = answer.message else {
+        panic!("the reply is no handover");
     };
     let own = answer.from.expect("C has a replica ID");
     let promise = body.promises.and_then(|promises| promises.of(own));

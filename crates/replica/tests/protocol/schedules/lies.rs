@@ -224,6 +224,8 @@ fn nobody_closes_a_writer_that_lives() {
         closed: Arc::new(closed),
         operations: Vec::new(),
         unix_ms: 0,
+        wall_clock_ms: 0,
+        fence: Timestamp(0),
     };
     let view = bench.node(C).view().clone();
     say(&mut bench, B, view, Message::SyncAnswer(answer));

@@ -153,6 +153,8 @@ fn of_synchronisation<P: Frozen>() -> Messages<P> {
             closed: Arc::new(closed()),
             operations: vec![(ID, Some(DOT)), (ID, None)],
             unix_ms: 1 << 40,
+            wall_clock_ms: 1 << 41,
+            fence: Timestamp(9),
         })
     };
     extents.map(answer).into()
@@ -163,7 +165,7 @@ fn messages<P: Frozen>() -> Messages<P> {
     let mut messages = of_requests::<P>();
     messages.extend(of_nodes::<P>());
     messages.extend(of_synchronisation::<P>());
-    check_all_kinds_but_last(&messages, 12);
+    check_all_kinds_but_last(&messages, 11);
     messages
 }
 
@@ -370,7 +372,7 @@ fn node_messages<P: Frozen>() -> Vec<MessageOf<P>> {
     let later = all.pop();
     all.extend([NodeMessage::Leaving, NodeMessage::Farewell]);
     all.extend(later);
-    check_all_kinds_but_last(&all, 3);
+    check_all_kinds_but_last(&all, 4);
     all
 }
 

@@ -6,8 +6,8 @@ use super::room::{Rule, Size};
 use super::signal::Signal;
 use super::traffic::Traffic;
 use crate::api::Policy;
-use crate::protocol::MessageOf;
 use crate::protocol::resending::{Delivery, transit_ms};
+use crate::protocol::{MessageOf, NodeMessage};
 
 /// The spans without an acknowledgement after which a node stops asking for one: two timeouts.
 const SILENT_SPANS: u64 = 8;
@@ -24,10 +24,10 @@ const CONGESTED_DIVISOR: u64 = 4;
 /// Whether a peer acknowledges marks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Peer {
-    /// The peer has sent no signal, and may run version 0.1.4 or earlier. Its lanes always have room.
+    /// The peer has sent no signal yet, so its speed is unknown. Its lanes always have room.
     Unproven,
     Acknowledging,
-    /// The peer has stopped acknowledging. It is down, stalled, or runs an earlier version again.
+    /// The peer has stopped acknowledging. It is down or stalled.
     /// A few messages per timeout still go out, and any reply ends this state.
     Silent,
 }
@@ -262,7 +262,7 @@ impl<P: Policy> Link<P> {
         }
         self.next_mark += 1;
         self.lanes[size as usize].mark(self.next_mark, now_ms);
-        send(Signal::Mark(size, self.next_mark).into_message());
+        send(NodeMessage::Signal(Signal::Mark(size, self.next_mark)));
     }
 
     /// Records that the peer has sent anything. It may wait for a reaction.
@@ -312,7 +312,9 @@ impl<P: Policy> Link<P> {
         if self.is_congested(now_ms) && now_ms >= self.warned_ms + self.rule.span_ms / 2 {
             self.warned_ms = now_ms;
             let [small_ms, large_ms] = Size::ALL.map(|size| self.delay_ms(size, now_ms));
-            send(Signal::Congested(small_ms.max(large_ms)).into_message());
+            send(NodeMessage::Signal(Signal::Congested(
+                small_ms.max(large_ms),
+            )));
         }
         let silent_ms = now_ms.saturating_sub(self.progress_ms);
         match self.peer {
@@ -357,7 +359,7 @@ impl<P: Policy> Link<P> {
     fn probe(&mut self, resend_ms: u64, now_ms: u64, send: &mut impl FnMut(MessageOf<P>)) {
         for size in Size::ALL {
             if let Some(number) = self.lanes[size as usize].take_repetition(resend_ms, now_ms) {
-                send(Signal::Mark(size, number).into_message());
+                send(NodeMessage::Signal(Signal::Mark(size, number)));
             }
         }
         let awaits_small = self.lanes[Size::Small as usize].awaits_acknowledgement();

@@ -12,7 +12,7 @@ use super::signal::Signal;
 use super::traffic::{self, Traffic};
 use crate::api::{Config, Level, NodeId, Policy};
 use crate::protocol::resending::Unacknowledged;
-use crate::protocol::{MessageOf, NodeOutput};
+use crate::protocol::{MessageOf, NodeMessage, NodeOutput};
 
 /// A request does not wait for a replica that is this many times slower than its quorum, or than
 /// another that could coordinate it.
@@ -102,7 +102,7 @@ impl<P: Policy> Links<P> {
             .map_or(0, |link| link.delay_ms(size, now_ms))
     }
 
-    /// Returns whether `peer` takes part in flow control, and so runs version 0.1.5 or later.
+    /// Returns whether `peer` has sent a signal, and has not fallen silent since.
     pub(crate) fn is_acknowledging(&self, peer: NodeId) -> bool {
         self.links.get(&peer).is_some_and(Link::is_acknowledging)
     }
@@ -233,7 +233,7 @@ impl<P: Policy> Links<P> {
         gone.into_iter().for_each(|peer| self.reset(peer));
     }
 
-    /// Sends a bare mark, whose acknowledgement shows that the peer takes part.
+    /// Sends a bare mark, whose acknowledgement gives the first measurement of the link.
     pub(crate) fn greet(&mut self, peer: NodeId, now_ms: u64, outputs: &mut Vec<NodeOutput<P>>) {
         self.touch(peer)
             .mark(Size::Small, now_ms, &mut sender(peer, outputs));
@@ -340,7 +340,7 @@ impl<P: Policy> Links<P> {
             link.has_collected()
         });
         for (to, signal) in self.signals.drain(..) {
-            sender(to, outputs)(signal.into_message());
+            sender(to, outputs)(NodeMessage::Signal(signal));
         }
     }
 

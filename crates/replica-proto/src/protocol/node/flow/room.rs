@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use serde::{Deserialize, Serialize};
+
 use crate::api::Config;
 
 /// The bytes that may always be in flight. Eight peers fill a link of 2 Mbit/s with that much for
@@ -18,9 +20,11 @@ const LARGE_BYTES: usize = 64 << 10;
 const RECORDS_PER_SPAN: u64 = 64;
 
 /// Small and large messages have separate rooms, so that small ones do not wait for large ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Size {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Size {
+    /// Below 64 KiB.
     Small,
+    /// 64 KiB or more.
     Large,
 }
 

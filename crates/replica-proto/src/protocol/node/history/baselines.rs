@@ -130,8 +130,7 @@ impl Baselines {
 
     /// Leaves the baseline that `to` has confirmed out of `message`.
     ///
-    /// The message then gets a header. A node of version 0.1.4 or earlier, which may have replaced
-    /// the peer by now, drops it for that.
+    /// The message then gets a header that names the baseline.
     pub(super) fn abbreviate<C: Cell, W>(&self, to: NodeId, message: &mut NodeMessage<C, W>) {
         let confirmed = self.sent.get(&to).and_then(|it| it.confirmed.as_ref());
         let (Some(baseline), NodeMessage::Partition { envelope, .. }) = (confirmed, &mut *message)

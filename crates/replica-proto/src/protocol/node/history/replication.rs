@@ -251,9 +251,7 @@ impl Snapshot {
 pub(super) fn sync_answer<C>(message: &mut Message<C>) -> Option<&mut SyncAnswer<C>> {
     match message {
         Message::SyncAnswer(answer) => Some(answer),
-        Message::ExtendedSyncAnswer { answer, .. } | Message::Handover { answer, .. } => {
-            Some(answer)
-        }
+        Message::Handover { answer, .. } => Some(answer),
         _ => None,
     }
 }

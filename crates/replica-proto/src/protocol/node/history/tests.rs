@@ -218,6 +218,8 @@ fn sync_answer(side: &Side, base: &CausalContext, other: CausalContext) -> SyncA
         closed: side.closed(),
         operations: Vec::new(),
         unix_ms: 0,
+        wall_clock_ms: 1,
+        fence: Timestamp(1),
     }
 }
 
@@ -277,12 +279,7 @@ fn message() -> impl Strategy<Value = Wire> {
                 knowledge: knowledge(&x, y),
                 want_entries: true,
             },
-            7 => Message::SyncAnswer(sync_answer(&side, &x, y)),
-            8 => Message::ExtendedSyncAnswer {
-                answer: Box::new(sync_answer(&side, &x, y)),
-                unix_ms: 1,
-                fence: Timestamp(1),
-            },
+            7 | 8 => Message::SyncAnswer(sync_answer(&side, &x, y)),
             9 => Message::TransferAnswer {
                 from: Cut::BelowAll,
                 listings: vec![interval_listing(x), interval_listing(y)],
@@ -292,7 +289,6 @@ fn message() -> impl Strategy<Value = Wire> {
             10 => Message::Handover {
                 answer: Box::new(sync_answer(&side, &x, y)),
                 is_sealed: true,
-                fence: Timestamp(1),
                 fences: Vec::new(),
             },
             _ => ping(),

@@ -53,31 +53,28 @@ impl<P: Policy> Partition<P> {
                 Vec::new()
             },
             unix_ms: cx.local.clock().unix_ms(cx.now).unwrap_or_default(),
+            wall_clock_ms: 0,
+            fence: cx.fences.highest(),
         };
         self.message_for(answer)
     }
 
-    /// Adds what the requester needs besides `answer`, as far as all nodes understand it.
-    fn message_for(&self, answer: SyncAnswer<P::Cell>) -> Message<P::Cell> {
+    /// Adds what the requester needs besides `answer`.
+    fn message_for(&self, mut answer: SyncAnswer<P::Cell>) -> Message<P::Cell> {
         let cx = &self.cx;
         if cx.members.epoch() > 0 && answer.extent == Extent::KnowledgeOnly {
             let (fence, fences) = cx.fences.hand_over();
+            answer.fence = fence;
             return Message::Handover {
                 answer: Box::new(answer),
                 is_sealed: self.lifecycle.is_sealed(),
-                fence,
                 fences,
             };
         }
         if P::EXPIRES || P::OFFERS_ATOMIC {
-            Message::ExtendedSyncAnswer {
-                answer: Box::new(answer),
-                unix_ms: cx.now.unix_ms,
-                fence: cx.fences.highest(),
-            }
-        } else {
-            Message::SyncAnswer(answer)
+            answer.wall_clock_ms = cx.now.unix_ms;
         }
+        Message::SyncAnswer(answer)
     }
 
     /// Records what a merged reply proves.
@@ -101,7 +98,7 @@ impl<P: Policy> Partition<P> {
         if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
             let copied = Copied {
                 base: answer.knowledge.base().clone(),
-                unix_ms: origin.unix_ms.min(cx.now.unix_ms),
+                unix_ms: answer.wall_clock_ms.min(cx.now.unix_ms),
             };
             cx.members.peers.note_copied(from, sender, copied);
         }

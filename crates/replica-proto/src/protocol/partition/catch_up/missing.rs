@@ -1,13 +1,12 @@
 //! Choosing the entries that a peer lacks, as far as they fit into one message.
 
 use bytes::Bytes;
-use crdt::ReplicaId;
 use crdt::causal::{CausalContext, Dot, DotStore as _};
 use crdt::store::{Budget, Claim, KeyListing, Knowledge, Listing};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::api::{Config, Policy, node_of};
+use crate::api::{Config, Policy};
 use crate::protocol::message::{Extent, StoreListing};
 use crate::protocol::partition::Partition;
 use crate::protocol::partition::anti_entropy::{BYTES_OF_RANGE, Index};
@@ -20,7 +19,6 @@ impl<P: Policy> Partition<P> {
     /// Returns the entries of the reply to a peer with the causal context `remote`.
     pub(super) fn entries_for(
         &mut self,
-        sender: ReplicaId,
         remote: &Knowledge<Bytes>,
         is_learner: bool,
     ) -> (Vec<StoreListing<P::Cell>>, Extent) {
@@ -32,12 +30,8 @@ impl<P: Policy> Partition<P> {
             return missing_entries(cx, index, remote, &CausalContext::default(), false);
         }
 
-        // A former learner may discard its copy until it has served. Versions up to 0.1.3 still
-        // join the replies to their earlier requests then.
-        let keeps_data =
-            cx.members.epoch() == 0 || cx.peers().has_completed(node_of(sender), sender);
         let queued = self.anti_entropy.recent.omitted(cx);
-        missing_entries(cx, index, remote, &queued, keeps_data)
+        missing_entries(cx, index, remote, &queued, true)
     }
 }
 

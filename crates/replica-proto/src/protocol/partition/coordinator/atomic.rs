@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 use crdt::causal::DotStore as _;
-use crdt::store::{Claim, Listing};
+use crdt::store::Listing;
 use std::sync::Arc;
 
 use super::ballots::answer_waiting;
@@ -191,8 +191,7 @@ impl<P: Policy> Coordinator<P> {
             let key = written.key();
             let covered = written.covered();
             let ballot = (key.clone(), time, event.replica);
-            let is_named = matches!(written.claim(), Claim::Context(_));
-            let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
+            let waiting = cx.fences.log.issue(ballot, event, covered);
             answer_waiting(cx, key, waiting);
             self.review_writes(cx, key, cx.local.id());
             self.pass_turn(cx, key, node_of(event.replica));

@@ -308,8 +308,7 @@ fn live_writes<P: Policy>(cx: &Context<P>, key: &Bytes) -> Vec<Dot> {
     dots
 }
 
-/// Makes the delta of a ballot's event cover the events that the ballot has `seen`. Its explicit
-/// causal context tells it from a delta of version 0.1.1.
+/// Makes the delta of a ballot's event cover the events that the ballot has `seen`.
 fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<StoreListing<C>> {
     let Listing::Key(delta) = &*listing else {
         return listing;

@@ -18,8 +18,9 @@ use crdt::{ReplicaId, Timestamp};
 
 use super::ballots::PATIENCE_DIVISOR;
 use super::state::{Attempt, Coordinator, EventStatus, Job, Objection, Writes};
-use super::verdicts::{FenceReport, fate, is_live};
+use super::verdicts::{fate, is_live};
 use crate::api::{Policy, RequestError, Verdict};
+use crate::protocol::FenceReport;
 use crate::protocol::partition::ballot_log::Fate;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
@@ -49,12 +50,13 @@ impl<P: Policy> Coordinator<P> {
         cx: &mut Context<P>,
         from: ReplicaId,
         dot: Dot,
-        (fence, time): (Timestamp, Timestamp),
+        report: FenceReport,
+        time: Timestamp,
     ) {
         let Some((key, attempt)) = self.writes.pending.attempt_mut(dot) else {
             return;
         };
-        let objection = match FenceReport::decode(fence) {
+        let objection = match report {
             FenceReport::Skipped(fence) if attempt.time > fence => {
                 return self.handle_superseded(cx, from, dot, time);
             }
@@ -162,11 +164,8 @@ impl<P: Policy> Writes<P> {
             let has_waited =
                 is_overdue || cx.peers().reachable().all(|it| attempt.has_heard_from(it));
             let is_unknown = || fate(cx, key, (attempt.dot, attempt.time)) == Fate::Unknown;
-            let is_fenced = attempt.with_objection(Objection::Skipped) > 0;
-            // Version 0.1.1 reports a fence even if no event will ever replace the write.
-            let is_stuck = is_overdue && is_fenced && is_live(cx, key, attempt.dot);
             let has_doubt = attempt.with_objection(Objection::Doubt) > 0
-                || attempt.original.is_some() && (is_unknown() || is_stuck);
+                || attempt.original.is_some() && is_unknown();
             !attempt.is_effective && has_waited && has_doubt
         };
         P::OFFERS_ATOMIC && self.pending.decisive_attempts(key).any(is_doubted)

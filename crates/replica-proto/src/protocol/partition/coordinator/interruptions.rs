@@ -228,7 +228,7 @@ impl<P: Policy> Coordinator<P> {
         match reply {
             Message::Acknowledged { dot, held } => self.handle_acknowledged(cx, own, dot, held),
             Message::Superseded { dot, time } => self.handle_superseded(cx, own, dot, time),
-            Message::Fenced { dot, fence, time } => self.handle_fenced(cx, own, dot, (fence, time)),
+            Message::Fenced { dot, report, time } => self.handle_fenced(cx, own, dot, report, time),
             _ => {}
         }
     }

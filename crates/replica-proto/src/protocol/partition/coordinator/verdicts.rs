@@ -9,7 +9,7 @@ use crdt::causal::{Dot, DotStore as _};
 use crdt::store::{KeyListing, Listing};
 
 use crate::api::{NodeId, Policy, Verdict, node_of};
-use crate::protocol::message::{Message, StoreListing};
+use crate::protocol::message::{FenceReport, Message, StoreListing};
 use crate::protocol::partition::ballot_log::{Fate, Waiter};
 use crate::protocol::partition::context::Context;
 
@@ -25,40 +25,6 @@ pub(super) fn reply_by_verdict<P: Policy>(
     match verdict {
         Verdict::Holds(held) => Message::Acknowledged { dot, held },
         Verdict::Lost(winner) => superseded(cx, dot, winner),
-    }
-}
-
-/// What a replica reports about a write that a fence keeps it from confirming.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FenceReport {
-    /// A ballot may have skipped the write, if the write's timestamp is not above this fence.
-    Skipped(Timestamp),
-    /// The replica has [never confirmed](Fate::Excluded) the write.
-    Excluded,
-    /// The replica cannot tell whether a ballot has seen the write.
-    Unknown,
-}
-
-impl FenceReport {
-    /// [`Message::Fenced`] has only a timestamp, so the two highest ones stand for the other
-    /// reports.
-    const EXCLUDED: Timestamp = Timestamp(u64::MAX - 1);
-    const UNKNOWN: Timestamp = Timestamp(u64::MAX);
-
-    const fn encode(self) -> Timestamp {
-        match self {
-            Self::Skipped(fence) => fence,
-            Self::Excluded => Self::EXCLUDED,
-            Self::Unknown => Self::UNKNOWN,
-        }
-    }
-
-    pub(super) const fn decode(fence: Timestamp) -> Self {
-        match fence {
-            Self::EXCLUDED => Self::Excluded,
-            Self::UNKNOWN => Self::Unknown,
-            _ => Self::Skipped(fence),
-        }
     }
 }
 
@@ -163,9 +129,5 @@ fn fenced<P: Policy>(
     cx.counters.fenced_writes += 1;
     let held = cx.local.time_of(key);
     let time = held.max(cx.fences.bound(key)).max(cx.local.clock().last());
-    Message::Fenced {
-        dot,
-        fence: report.encode(),
-        time,
-    }
+    Message::Fenced { dot, report, time }
 }

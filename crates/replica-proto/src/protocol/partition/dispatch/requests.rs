@@ -73,9 +73,9 @@ impl<P: Policy> Partition<P> {
             Message::Refused { read, fence } if is_coordinating => {
                 self.coordinator.handle_refused(cx, from, read, fence);
             }
-            Message::Fenced { dot, fence, time } if is_coordinating => {
+            Message::Fenced { dot, report, time } if is_coordinating => {
                 self.coordinator
-                    .handle_fenced(cx, sender, dot, (fence, time));
+                    .handle_fenced(cx, sender, dot, report, time);
             }
             query if self.lifecycle.is_ready() => self.answer_query(origin, query),
             _ => {}

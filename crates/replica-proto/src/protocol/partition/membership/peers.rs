@@ -160,15 +160,6 @@ impl Peers {
         times.get(index).copied().unwrap_or(0)
     }
 
-    /// Returns whether the incarnation `id` of `node` has sent a complete reply.
-    pub(crate) fn has_completed(&self, node: NodeId, id: ReplicaId) -> bool {
-        let complete = self
-            .peers
-            .get(&node)
-            .and_then(|peer| peer.reports().complete.as_ref());
-        complete.is_some_and(|(sender, _)| *sender == id)
-    }
-
     /// Returns whether every peer has sent a complete reply while its view included `view`.
     pub(super) fn all_complete_since(&self, view: &OwnerView) -> bool {
         let mut complete = self.peers.values().map(|peer| &peer.reports().complete);
