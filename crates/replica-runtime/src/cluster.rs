@@ -6,6 +6,7 @@ mod invitation;
 pub(crate) mod members;
 mod seed;
 mod terms;
+mod wire_version;
 
 pub use formation::{ClusterStanding, Offer};
 pub(crate) use formation::{Formation, Step};
@@ -13,3 +14,4 @@ pub use id::{ClusterId, ParseClusterIdError};
 pub use invitation::{Invitation, JoinError};
 pub(crate) use seed::{Seed, is_address};
 pub use terms::{ConflictPolicy, StoreTerms, TermsDifference};
+pub use wire_version::{WIRE_VERSION, WireMismatch};

@@ -61,7 +61,6 @@ pub(crate) use watchdog::timed_out;
 
 use crate::cluster::{ClusterId, ClusterStanding, Invitation, JoinError, StoreTerms};
 use crate::disk::StoreReader;
-use crate::net::tcp::Versions;
 use crate::net::{Frame, Handler, Transport};
 use crate::system::{lock, milliseconds};
 use links::Links;
@@ -97,11 +96,6 @@ pub trait Service: Send + Sync + 'static {
 
     /// Encodes this node's bootstrap state for a peer.
     fn encode_standing(&self, standing: ClusterStanding) -> Frame;
-
-    /// Processes a completed handshake with `peer`. It MUST NOT block. See [`Handler::greeted`].
-    fn greeted(&self, peer: NodeId, versions: Versions) {
-        let _ = (peer, versions);
-    }
 
     /// Reports that `peer` has become reachable. It MUST NOT block. The default does nothing.
     fn connected(&self, peer: NodeId) {
@@ -415,12 +409,6 @@ impl Handler for Arrivals {
             && control.disk_stall().is_none()
         {
             control.send(Signal::Receiving(from));
-        }
-    }
-
-    fn greeted(&self, peer: NodeId, versions: Versions) {
-        if let Some(host) = self.0.upgrade() {
-            host.service.greeted(peer, versions);
         }
     }
 

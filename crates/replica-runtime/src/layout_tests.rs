@@ -70,7 +70,6 @@ fn tcp_modules_import_only_from_lower_modules() {
         "heartbeats",
         "counters",
         "addresses",
-        "backoff",
         "batch",
         "queue",
         "peer",

@@ -118,12 +118,6 @@ pub trait Handler: Send + Sync + 'static {
         let _ = from;
     }
 
-    /// Reports a completed handshake in which `peer` offered `versions`. The call precedes every
-    /// frame of that connection. The default does nothing.
-    fn greeted(&self, peer: NodeId, versions: tcp::Versions) {
-        let _ = (peer, versions);
-    }
-
     /// Reports which cluster the peer `from` belongs to, if this node was started without a cluster
     /// ID ([`TransportOptions::cluster`](tcp::TransportOptions::cluster)). The default does
     /// nothing.

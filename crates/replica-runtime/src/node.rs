@@ -104,8 +104,8 @@ impl Node {
     /// ```
     ///
     /// The node takes a random [ID](Self::id), or the one in its data directory or storage. It
-    /// needs TCP, and peers of version 0.1.5 or later. With [TLS](Builder::tls), its certificate must
-    /// name all nodes of the cluster, as one from `Authority::make_shared` does.
+    /// needs TCP. With [TLS](Builder::tls), its certificate must name all nodes of the cluster, as
+    /// one from `Authority::make_shared` does.
     pub fn gossip(seeds: impl IntoIterator<Item = impl fmt::Display>) -> Builder {
         Builder::with_seeds(seeds.into_iter().map(|it| it.to_string()).collect())
     }

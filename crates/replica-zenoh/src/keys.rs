@@ -7,8 +7,6 @@ use std::fmt::Display;
 /// The maximum length of a cluster name, which every frame carries.
 pub(crate) const MAX_NAME_BYTES: usize = 64;
 
-/// Ends the token of a node that can join the parts of a frame. Version 0.1.1 cannot.
-pub(crate) const JOINS_PARTS: &str = ".parts";
 
 /// Builds the key expressions of one cluster.
 #[derive(Debug, Clone)]
@@ -34,7 +32,7 @@ impl Keys {
 
     pub(crate) fn token(&self, node: NodeId, session: impl Display) -> String {
         format!(
-            "replica/{}/node/{}/{session}{JOINS_PARTS}",
+            "replica/{}/node/{}/{session}",
             self.name, node.0
         )
     }

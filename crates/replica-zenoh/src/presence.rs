@@ -3,7 +3,6 @@
 use replica_runtime::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::keys::JOINS_PARTS;
 
 /// The live tokens of each node.
 ///
@@ -25,10 +24,6 @@ impl Presence {
         self.contains(node) != before
     }
 
-    /// Returns whether `node` is known to accept a frame in parts.
-    pub(crate) fn joins_parts(&self, node: NodeId) -> bool {
-        self.contains(node) && self.0[&node].iter().all(|it| it.ends_with(JOINS_PARTS))
-    }
 
     pub(crate) fn contains(&self, node: NodeId) -> bool {
         self.0.get(&node).is_some_and(|tokens| !tokens.is_empty())
@@ -39,21 +34,6 @@ impl Presence {
 mod tests {
     use super::*;
 
-    #[test]
-    fn node_gets_parts_only_while_all_its_sessions_can_join_them() {
-        let mut presence = Presence::default();
-        let events = [
-            ("a", true),
-            ("b.parts", true),
-            ("a", false),
-            ("b.parts", false),
-        ];
-        let joins = events.map(|(token, is_live)| {
-            presence.update(NodeId(2), token, is_live);
-            presence.joins_parts(NodeId(2))
-        });
-        assert_eq!(joins, [false, false, true, false]);
-    }
 
     #[test]
     fn restarted_node_stays_reachable_when_its_old_token_expires() {

@@ -88,7 +88,6 @@ impl ZenohTransport {
 impl Transport for ZenohTransport {
     fn send(&self, to: NodeId, frame: Frame) {
         let is_large = frame.len() >= LARGE_FRAME_BYTES;
-        let is_split = is_large && lock(&self.presence).joins_parts(to);
         if let Some(running) = &*lock(&self.running) {
             let lane = if is_large || frame.follows_large_frames() {
                 &running.large
@@ -99,7 +98,7 @@ impl Transport for ZenohTransport {
             lane.send(Outgoing {
                 key,
                 frame,
-                is_split,
+                is_split: is_large,
             });
         }
     }

@@ -119,7 +119,7 @@ fn sync_answer<S: StringPolicy>(values: &[Bytes]) -> MessageOf<S> {
         operations: Vec::new(),
         unix_ms: 0,
         wall_clock_ms: 0,
-        fence: crdt::Timestamp(0),
+        fence: Timestamp(0),
     }))
 }
 

@@ -69,13 +69,11 @@ pub(crate) enum Message {
 }
 
 /// What is known about the other end of a link.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// The peer has yet to show which version it runs.
+    /// The peer has sent no message yet. It may be loading its data.
     New,
     Member,
-    /// The peer at this address runs version 0.1.4 or earlier, and so has no record of its own.
-    Released(Option<String>),
 }
 
 /// Where a node that has not synced yet finds the cluster's data.
@@ -84,8 +82,6 @@ pub(crate) enum Source {
     Unknown,
     /// Any of these peers.
     Members(Vec<NodeId>),
-    /// A peer that cannot tell what it has.
-    Released,
     /// The node is the only member of a new cluster.
     Nobody,
 }
@@ -140,7 +136,7 @@ impl Members {
     /// Starts with a list of only this node. A wrong `unix_ms` merely costs a round trip.
     pub(crate) fn new(own: NodeId, address: Option<String>, unix_ms: u64, random: u64) -> Self {
         let record = Record {
-            version: unix_ms.max(1),
+            version: unix_ms,
             state: State::Alive,
             boot_id: mix(random) as u32,
             has_synced: false,
@@ -219,13 +215,6 @@ impl Members {
         if !synced.is_empty() {
             return Source::Members(synced);
         }
-        if self
-            .links
-            .values()
-            .any(|it| matches!(it, Link::Released(_)))
-        {
-            return Source::Released;
-        }
         let has_waited = self
             .contacted_ms
             .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS);
@@ -265,15 +254,13 @@ impl Members {
         if let Some((_, until_ms)) = self.contacts.get_mut(&peer) {
             *until_ms = self.now_ms + CONTACT_MS;
         }
-        match &link {
-            Link::New => {}
-            Link::Member => self.send_digest(peer),
-            Link::Released(address) => self.list.adopt(peer, address.clone(), self.now_ms),
+        if link == Link::Member {
+            self.send_digest(peer);
         }
         self.links.insert(peer, link);
     }
 
-    /// Records a node that a seed or a released peer has named, which may be this node.
+    /// Records a node that a seed has named, which may be this node.
     pub(crate) fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
         self.contacted_ms.get_or_insert(self.now_ms);
         self.is_own_seed |= node == self.own;
@@ -367,7 +354,7 @@ impl Members {
         for (id, record) in records {
             if id == self.own && record > self.record {
                 self.refute(&record);
-            } else if record.is_valid() && !matches!(self.links.get(&id), Some(Link::Released(_))) {
+            } else if record.is_valid() {
                 match self.list.merge(id, record, self.now_ms) {
                     Merge::Changed => drop(self.news.insert(id, from)),
                     Merge::Outdated(newer) => corrections.push((id, newer)),
@@ -411,7 +398,7 @@ impl Members {
         }
     }
 
-    /// Chooses the members to watch: the successors in the rings, and all released peers.
+    /// Chooses the members to watch: the successors in the rings.
     fn relink(&mut self) {
         let is_failing = |id: NodeId| {
             let watch = self.watched.get(&id);
@@ -423,11 +410,9 @@ impl Members {
             return;
         }
 
-        let others = self.list.members().filter(|(id, _)| *id != self.own);
-        let (released, others): (Vec<_>, Vec<_>) = others.partition(|(_, it)| it.is_adopted());
-        let others: Vec<NodeId> = others.into_iter().map(|(id, _)| id).collect();
-        let mut ids = rings::successors(self.own, &others, is_failing);
-        ids.extend(released.into_iter().map(|(id, _)| id));
+        let members = self.list.members().map(|(id, _)| id);
+        let others: Vec<NodeId> = members.filter(|id| *id != self.own).collect();
+        let ids = rings::successors(self.own, &others, is_failing);
         let watch = |id| self.watched.get(&id).copied();
         let watched = ids
             .into_iter()
@@ -449,7 +434,6 @@ impl Members {
             let unknown = news.iter().filter(|(_, source)| **source != peer);
             let records: Vec<_> = unknown
                 .filter_map(|(id, _)| Some((*id, self.list.get(*id)?)))
-                .filter(|(_, record)| !record.is_adopted())
                 .map(|(id, record)| (id, record.clone()))
                 .collect();
             self.send_records(peer, &records);

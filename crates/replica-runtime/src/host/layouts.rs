@@ -129,14 +129,14 @@ impl Host {
     /// data, `cluster` is the ID of the cluster that the data belongs to. Changes nothing.
     ///
     /// # Errors
-    /// Fails if this node is not running,  if `cluster` is
-    /// not this cluster, or if the ID `node` is invalid, was removed or belongs to a running node.
+    /// Fails if this node is not running, if `cluster` is not this cluster, or if the ID `node` is
+    /// invalid, was removed or belongs to a running node.
     pub fn invite(
         &self,
         node: NodeId,
         cluster: Option<ClusterId>,
     ) -> Result<Invitation, JoinError> {
-        let (ours, control) = self.running.get().ok_or(JoinError::NotReady)?;
+        let (ours, _) = self.running.get().ok_or(JoinError::NotReady)?;
         if let Some(other) = cluster.filter(|other| other != ours) {
             return Err(JoinError::OtherCluster {
                 ours: other,

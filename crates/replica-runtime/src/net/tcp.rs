@@ -34,8 +34,7 @@
 //! lane's idleness, and a dead peer is then noticed within [`TransportTimeouts::dead`] of the data.
 //!
 //! The dialling node requests the additional delay in the handshake, and the receiver allows that
-//! much more silence. Release 0.1.4 and earlier ignore the request, and get heartbeats at the
-//! configured interval. A node redials when the delay changes with its list of peers.
+//! much more silence. A node redials when the delay changes with its list of peers.
 //!
 //! Each peer takes four file descriptors.
 //!
@@ -64,7 +63,6 @@
 
 mod accept;
 mod addresses;
-mod backoff;
 mod batch;
 mod counters;
 mod error;
@@ -110,8 +108,7 @@ pub use joining::check_first_frame;
 pub use joining::join;
 pub use options::{TransportLimits, TransportOptions, TransportTimeouts};
 use peer::Peer;
-pub(crate) use protocol::LAYOUT_VERSION;
-pub use protocol::{Lane, MAX_GUESTS, VERSIONS, Versions};
+pub use protocol::{Lane, MAX_GUESTS};
 pub use receiving::OWN_BUFFER_BYTES;
 use resolver::Resolver;
 pub(crate) use seeds::{Finder, SeedError};
@@ -174,9 +171,7 @@ impl TcpTransport {
     ///
     /// Both ends of a connection must be started with this function. Each node announces its
     /// `address` in the handshake. If the host in that address is `0.0.0.0` or `[::]`, the receiver
-    /// uses the IP address that the connection came from. The handshake of release 0.1.0 has no
-    /// address, so a node announces its address only once its
-    /// [minimum wire version](Self::require_version) is 6, which excludes that release.
+    /// uses the IP address that the connection came from.
     ///
     /// # Errors
     /// Fails in the same cases as [`start_on`](Self::start_on).
@@ -220,7 +215,7 @@ impl TcpTransport {
             .peers
             .iter()
             .map(|(node, address)| {
-                let peer = Peer::new(Some(address.clone()), &options.limits, options.versions.min);
+                let peer = Peer::new(Some(address.clone()), &options.limits);
                 (*node, Arc::new(peer))
             })
             .collect();
@@ -228,7 +223,6 @@ impl TcpTransport {
         let tasks = Arc::new(Mutex::new(JoinSet::new()));
         let shared = Arc::new(Shared {
             cluster: watch::Sender::new(options.cluster),
-            versions: watch::Sender::new(options.versions),
             node: watch::Sender::new(options.node),
             is_gossip: matches!(role, Role::Gossip(_)),
             options,
@@ -266,46 +260,6 @@ impl TcpTransport {
     /// full, or if the frame is empty or exceeds the size limit.
     pub fn send(&self, to: NodeId, frame: impl Into<Frame>) {
         Transport::send(self, to, frame.into());
-    }
-
-    /// Returns the wire version that was negotiated when `node` last connected.
-    ///
-    /// For an unknown node, or before the first connection, this is the oldest version that this
-    /// node supports. The peer may restart with an older release after the caller has encoded a
-    /// frame for this version. Such a frame is lost: either it is dropped when the old connection
-    /// closes, or the restarted peer discards it as malformed.
-    pub fn version(&self, node: NodeId) -> u16 {
-        let earliest = self.shared.options.versions.min;
-        self.shared
-            .peers
-            .get(node)
-            .map_or(earliest, |peer| peer.version())
-    }
-
-    /// Returns the versions that `node` offered in its latest handshake.
-    ///
-    /// Returns `None` if `node` is connected in neither direction, because it may have restarted
-    /// with another release since that handshake.
-    pub fn offered_versions(&self, node: NodeId) -> Option<Versions> {
-        self.shared.peers.get(node)?.offered()
-    }
-
-    /// Returns the versions that this node offers.
-    pub fn versions(&self) -> Versions {
-        *self.shared.versions.borrow()
-    }
-
-    /// Stops offering the versions below `min`, and disconnects the peers that need them.
-    ///
-    /// All outgoing connections are re-established. A peer therefore learns the new minimum from
-    /// [`offered_versions`](Self::offered_versions) before it receives a frame that is sent after
-    /// this call.
-    pub fn require_version(&self, min: u16) {
-        self.shared.versions.send_if_modified(|versions| {
-            let rises = versions.min < min;
-            versions.min = versions.min.max(min);
-            rises
-        });
     }
 
     /// Sets this node's cluster ID once it is known.

@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-use crate::cluster::{ClusterId, Invitation, StoreTerms, TermsDifference};
+use crate::cluster::{
+    ClusterId, Invitation, StoreTerms, TermsDifference, WIRE_VERSION, WireMismatch,
+};
 
 /// A difference between this node and a peer, or between this node and its stored data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +25,9 @@ pub enum Mismatch {
     /// A cluster-wide setting differs.
     #[error(transparent)]
     Setting(#[from] TermsDifference),
+    /// The peer runs a release with another wire version.
+    #[error(transparent)]
+    WireVersion(#[from] WireMismatch),
     /// The nodes belong to different clusters.
     #[error("the cluster is {ours} here and {theirs} there")]
     Cluster {
@@ -40,7 +45,7 @@ pub(super) struct Identity {
     pub(super) terms: StoreTerms,
 }
 
-/// A hash of an identity and a cluster ID. Every protocol message carries it.
+/// A hash of the wire version, an identity and a cluster ID. Every protocol message carries it.
 pub(super) type Stamp = [u8; 8];
 
 impl Identity {
@@ -74,7 +79,8 @@ impl Identity {
     }
 
     pub(super) fn stamp(&self, cluster: ClusterId) -> Stamp {
-        let bytes = postcard::to_stdvec(&(self, cluster)).expect("plain data serialises");
+        let bytes =
+            postcard::to_stdvec(&(WIRE_VERSION, self, cluster)).expect("plain data serialises");
         XxHash3_64::oneshot(&bytes).to_le_bytes()
     }
 

@@ -1,8 +1,4 @@
 //! The messages between nodes that are no part of replication, and the task that handles them.
-//!
-//! A notice is framed like a packet whose stamp has all bits inverted. Version 0.1.1 takes that for a
-//! packet of another cluster, and replies with a hello. A node sends a peer only [`Notice::Probe`]
-//! until it has received a notice from that peer. This needs no help from the transport.
 
 mod feeds;
 mod gossip;
@@ -13,7 +9,6 @@ mod syncing;
 use crdt::causal::CausalContext;
 use replica::{Config, NodeId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -22,7 +17,7 @@ use tokio::time::{self, MissedTickBehavior};
 use super::changes::{Changes, Cursor, Page};
 use super::identity::Stamp;
 use super::members::{Roster, Rosters};
-use super::service::PACKET;
+use super::service::NOTICE;
 use crate::cluster::{Seed, is_address, members};
 use crate::host::{Control, Host};
 use crate::net::Frame;
@@ -44,39 +39,26 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Notice {
-    /// Asks whether the receiver understands notices.
-    Probe,
-    Understood,
     /// Asks for the changes after a cursor, or only for a cursor.
     AskChanges(Option<Cursor>),
     Changes(Option<Cursor>, Page),
-    /// Asks for some of the nodes that the receiver reaches, with their addresses. It is how gossip
-    /// nodes up to version 0.1.4 find each other.
-    AskPeers,
-    Peers(Vec<(NodeId, Option<String>)>),
-    /// Asks for the address of a node. The receiver replies only if it reaches that node. See also
-    /// [`gossip::OFFER`].
+    /// Asks for the address of a node. The receiver replies only if it reaches that node.
     AskAddress(NodeId),
     Address(NodeId, String),
-    /// The presence of devices in the named document.
-    #[cfg(feature = "documents")]
-    Presence(String, crdt::document::cluster::internal::Announcement),
-    /// Keeps the indexes of the later variants, which go only to a peer that has made or taken the
-    /// [offer](gossip::OFFER).
-    #[cfg(not(feature = "documents"))]
-    Presence,
+    /// Announces that a gossip node has loaded its data, and takes part in the membership protocol.
+    Running,
     Members(members::Message),
     /// Asks which events the receiver has for all keys.
     AskEvents,
     Events(CausalContext),
+    /// The presence of devices in the named document.
+    #[cfg(feature = "documents")]
+    Presence(String, crdt::document::cluster::internal::Announcement),
 }
 
 pub(super) enum Event {
     Received(NodeId, Notice),
-    /// The peer has connected, and may run another version than before.
     Connected(NodeId),
-    /// The peer has sent a hello, so it has restarted or has not understood a notice.
-    Greeted(NodeId),
     Locate(NodeId, oneshot::Sender<String>),
     Seed(Seed),
     /// The seed with this name has refused the node for this reason.
@@ -152,7 +134,6 @@ impl Notices {
             outbox: Outbox {
                 host: Arc::downgrade(host),
                 stamp,
-                understanding: BTreeSet::new(),
             },
             feeds: Feeds::new(config.node, Arc::clone(&changes.cluster)),
             polls: Polls::new(Arc::clone(&changes), config.placement()),
@@ -191,37 +172,19 @@ impl Notices {
     }
 }
 
-/// Returns the stamp of notices, given that of packets.
-pub(super) fn inverted(stamp: Stamp) -> Stamp {
-    stamp.map(|byte| !byte)
-}
-
-/// Returns the frame of a notice, given the stamp of packets.
+/// Returns the frame of a notice.
 pub(super) fn encode(stamp: Stamp, notice: &Notice) -> Frame {
-    let frame = postcard::to_stdvec(&(PACKET, inverted(stamp), notice));
+    let frame = postcard::to_stdvec(&(NOTICE, stamp, notice));
     frame.expect("plain data serialises").into()
 }
 
 struct Outbox {
     host: Weak<Host>,
     stamp: Stamp,
-    /// The peers that are known to understand notices.
-    understanding: BTreeSet<NodeId>,
 }
 
 impl Outbox {
-    /// Sends a notice, or a probe in its place.
-    fn send(&self, to: NodeId, notice: Notice) {
-        let notice = if self.understanding.contains(&to) {
-            notice
-        } else {
-            Notice::Probe
-        };
-        self.send_understood(to, &notice);
-    }
-
-    /// Sends a notice that the peer is known to understand.
-    fn send_understood(&self, to: NodeId, notice: &Notice) {
+    fn send(&self, to: NodeId, notice: &Notice) {
         if let Some(host) = self.host.upgrade() {
             host.send(to, encode(self.stamp, notice));
         }
@@ -269,7 +232,7 @@ impl Task {
                 self.lookups.retain(|(_, found)| !found.is_closed());
                 self.publish_layout(&host);
                 if let Some(gossip) = &mut self.gossip {
-                    gossip.tick(&host, &mut self.outbox);
+                    gossip.tick(&host, &self.outbox);
                 }
             }
         }
@@ -279,7 +242,6 @@ impl Task {
         match event {
             Event::Received(from, notice) => self.receive(host, from, notice),
             Event::Connected(peer) => {
-                self.outbox.understanding.remove(&peer);
                 if let Some(gossip) = &mut self.gossip {
                     gossip.handle_connected(host, peer);
                 }
@@ -300,35 +262,23 @@ impl Task {
                     gossip.leave(&self.outbox);
                 }
             }
-            Event::Greeted(peer) => {
-                if let Some(gossip) = &mut self.gossip {
-                    gossip.handle_heard(peer);
-                }
-                self.outbox.understanding.remove(&peer);
-            }
             Event::Locate(node, found) => {
                 self.lookups.push((node, found));
                 for member in host.current_peers().iter() {
-                    self.outbox.send(*member, Notice::AskAddress(node));
+                    self.outbox.send(*member, &Notice::AskAddress(node));
                 }
             }
         }
     }
 
     fn receive(&mut self, host: &Host, from: NodeId, notice: Notice) {
-        self.outbox.understanding.insert(from);
-        if let Some(gossip) = &mut self.gossip {
-            gossip.handle_heard(from);
-        }
         let outbox = &self.outbox;
         match (notice, &mut self.gossip) {
-            (Notice::Probe, _) => outbox.send(from, Notice::Understood),
-            (Notice::Understood, _) => self.ask(from),
             (Notice::AskChanges(after), _) => self.polls.add(from, after, outbox),
             (Notice::Changes(after, page), _) => self.feeds.receive(from, after, page, outbox),
             (Notice::AskAddress(node), _) if host.is_reachable(node) => {
                 if let Some(address) = host.address_of(node) {
-                    outbox.send(from, Notice::Address(node, address));
+                    outbox.send(from, &Notice::Address(node, address));
                 }
             }
             (Notice::Address(node, address), _) if is_address(&address) => {
@@ -336,7 +286,7 @@ impl Task {
                     let _cancelled = found.send(address.clone());
                 }
             }
-            (notice, Some(gossip)) => gossip.receive(host, from, notice, outbox),
+            (notice, Some(gossip)) => gossip.receive(from, notice, outbox),
             (_, None) => {}
         }
     }
@@ -345,7 +295,7 @@ impl Task {
     fn ask(&self, peer: NodeId) {
         self.feeds.ask(peer, &self.outbox);
         if self.gossip.is_some() {
-            self.outbox.send(peer, Notice::AskAddress(gossip::OFFER));
+            self.outbox.send(peer, &Notice::Running);
         }
     }
 
@@ -383,21 +333,18 @@ mod tests {
             time_ns: 9,
         };
         let keys = Some(vec!["k".into()]);
-        let notices: [(_, &[u8]); 11] = [
-            (Notice::Probe, b"\0"),
-            (Notice::Understood, b"\x01"),
-            (Notice::AskChanges(Some(next)), b"\x02\x01\x08\x09"),
+        let notices: [(_, &[u8]); 8] = [
+            (Notice::AskChanges(Some(next)), b"\0\x01\x08\x09"),
             (
                 Notice::Changes(None, Page { keys, next }),
-                b"\x03\0\x01\x01\x01k\x08\x09",
+                b"\x01\0\x01\x01\x01k\x08\x09",
             ),
-            (Notice::AskPeers, b"\x04"),
-            (Notice::Peers(vec![(node, None)]), b"\x05\x01\x07\0"),
-            (Notice::AskAddress(node), b"\x06\x07"),
-            (Notice::Address(node, "h".into()), b"\x07\x07\x01h"),
-            (Notice::Members(members::Message::Digest(5)), b"\x09\0\x05"),
-            (Notice::AskEvents, b"\x0a"),
-            (Notice::Events(CausalContext::default()), b"\x0b\0"),
+            (Notice::AskAddress(node), b"\x02\x07"),
+            (Notice::Address(node, "h".into()), b"\x03\x07\x01h"),
+            (Notice::Running, b"\x04"),
+            (Notice::Members(members::Message::Digest(5)), b"\x05\0\x05"),
+            (Notice::AskEvents, b"\x06"),
+            (Notice::Events(CausalContext::default()), b"\x07\0"),
         ];
         for (notice, bytes) in notices {
             assert_eq!(postcard::to_stdvec(&notice).as_deref(), Ok(bytes));

@@ -1,8 +1,7 @@
 //! The wire format of a node with one value type, and the start of its actor.
 //!
-//! A frame is a [`Hello`] or a [`Packet`] in postcard format. Its first byte tells which. A node checks
-//! its peers with these frames, so the checks work over any transport. [`notices`] defines a
-//! further kind of packet.
+//! A frame is a [`Hello`], a [`Packet`] or a [notice](super::notices) in postcard format. Its first byte
+//! tells which. A node checks its peers with these frames, so the checks work over any transport.
 
 use bytes::Bytes;
 use crdt::causal::CausalContext;
@@ -16,9 +15,9 @@ use super::changes::Changes;
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
 use super::mismatches::Mismatches;
-use super::notices::{self, Event, Local, Notices};
+use super::notices::{Event, Local, Notices};
 use super::outdated::Outdated;
-use crate::cluster::{ClusterId, ClusterStanding};
+use crate::cluster::{ClusterId, ClusterStanding, WIRE_VERSION, WireMismatch};
 use crate::disk::{StoreReader, caught};
 use crate::host::wire::{self, InvalidMessage, LastFrame, WireFormat};
 use crate::host::{
@@ -26,14 +25,20 @@ use crate::host::{
 };
 use crate::net::Frame;
 
-/// The first bytes of the two kinds of frame. No frame of the Redis server starts with them.
-const HELLO: u8 = 0x70;
-pub(super) const PACKET: u8 = 0x71;
+/// The first bytes of the kinds of frame. No frame of the Redis server starts with them.
+const PACKET: u8 = 0x71;
+const HELLO: u8 = 0x72;
+pub(super) const NOTICE: u8 = 0x73;
+
+/// The first byte of a hello up to wire version 7, which does not name its version.
+const HELLO_WITHOUT_VERSION: u8 = 0x70;
 
 /// Introduces a node to a peer.
 #[derive(Serialize, Deserialize)]
 struct Hello {
     kind: u8,
+    /// Every wire version starts its hello with these two fields.
+    version: u16,
     identity: Identity,
     standing: ClusterStanding,
 }
@@ -112,8 +117,8 @@ impl<P: Policy> NodeService<P> {
     }
 
     #[cfg(feature = "documents")]
-    pub(super) fn encode_notice(&self, notice: &notices::Notice) -> Option<Frame> {
-        Some(notices::encode(self.running.get()?.0, notice))
+    pub(super) fn encode_notice(&self, notice: &super::notices::Notice) -> Option<Frame> {
+        Some(super::notices::encode(self.running.get()?.0, notice))
     }
 
     /// Compares a peer's identity with this node's, and takes a member's number of partitions.
@@ -123,8 +128,7 @@ impl<P: Policy> NodeService<P> {
         let is_valid = (1..=replica::api::MAX_PARTITIONS).contains(&partitions);
         if is_valid && *theirs == self.identity.with_partitions(partitions) {
             let is_member = matches!(hello.standing, ClusterStanding::Member(_));
-            // A founder of version 0.1.1 has one partition by default, and cannot take another number.
-            if is_member || partitions == 1 {
+            if is_member {
                 self.partitions.get_or_init(|| partitions);
             }
             if !is_member && (host.cluster().is_some() || *theirs == self.identity) {
@@ -136,7 +140,6 @@ impl<P: Policy> NodeService<P> {
     }
 
     fn handle_hello(&self, host: &Host, from: NodeId, hello: &Hello) {
-        self.notices.push(Event::Greeted(from));
         let fits = self.check_identity(host, hello);
         let fits = fits.and_then(|()| match (host.cluster(), hello.standing) {
             (Some(ours), ClusterStanding::Member(theirs)) if ours != theirs => {
@@ -149,14 +152,18 @@ impl<P: Policy> NodeService<P> {
             self.mismatches.remove(from);
             return host.handle_standing(from, hello.standing);
         };
-        if self.mismatches.insert(from, cause.clone()).as_ref() != Some(&cause) {
-            tracing::error!(node = host.node().0, peer = from.0, %cause, "cannot replicate with a peer");
-            // A peer that is alone in its cluster sends no packets, so it would never find out.
-            host.announce_cluster(from);
-        }
+        self.note_mismatch(host, from, &cause);
         // A member learns of the mismatch when its next packet is rejected.
         if !matches!(hello.standing, ClusterStanding::Member(_)) {
             host.announce_cluster(from);
+        }
+    }
+
+    fn note_mismatch(&self, host: &Host, peer: NodeId, cause: &Mismatch) {
+        if self.mismatches.insert(peer, cause.clone()).as_ref() != Some(cause) {
+            tracing::error!(node = host.node().0, peer = peer.0, %cause, "cannot replicate with a peer");
+            // A peer that is alone in its cluster sends no packets, so it would never find out.
+            host.announce_cluster(peer);
         }
     }
 }
@@ -218,7 +225,15 @@ impl<P: Policy> Service for NodeService<P> {
 
     fn receive(&self, host: &Host, from: NodeId, frame: Bytes) -> Result<(), InvalidMessage> {
         match (frame.split_first(), self.running.get()) {
-            (Some((&HELLO, _)), _) => self.handle_hello(host, from, &wire::decode_copied(&frame)?),
+            (Some((&HELLO, rest)), _) => match postcard::from_bytes(rest) {
+                Ok(version) if version != WIRE_VERSION => {
+                    self.note_mismatch(host, from, &WireMismatch::new(version).into());
+                }
+                _ => self.handle_hello(host, from, &wire::decode_copied(&frame)?),
+            },
+            (Some((&HELLO_WITHOUT_VERSION, _)), _) => {
+                self.note_mismatch(host, from, &WireMismatch::new(7).into());
+            }
             (Some((&PACKET, rest)), Some((stamp, mailbox))) if rest.starts_with(stamp) => {
                 let decoded = caught(|| wire::decode::<Packet<P>>(&frame));
                 let decoded = decoded.map_err(InvalidMessage::Malformed)?;
@@ -230,18 +245,16 @@ impl<P: Policy> Service for NodeService<P> {
                 let bytes = wire::memory_bytes::<P>(&packet.message);
                 mailbox.deliver(from, packet.message, bytes);
             }
-            (Some((&PACKET, rest)), Some((stamp, _)))
-                if rest.starts_with(&notices::inverted(*stamp)) =>
-            {
+            (Some((&NOTICE, rest)), Some((stamp, _))) if rest.starts_with(stamp) => {
                 match wire::decode_copied(&rest[stamp.len()..])? {
                     #[cfg(feature = "documents")]
-                    notices::Notice::Presence(name, presence) => {
+                    super::notices::Notice::Presence(name, presence) => {
                         self.documents.deliver(&name, &presence);
                     }
                     notice => self.notices.push(Event::Received(from, notice)),
                 }
             }
-            (Some((&PACKET, _)), _) => host.announce_cluster(from),
+            (Some((&(PACKET | NOTICE), _)), _) => host.announce_cluster(from),
             _ => {
                 return Err(InvalidMessage::Malformed(
                     "it is not from a `Node` of this version".into(),
@@ -262,6 +275,7 @@ impl<P: Policy> Service for NodeService<P> {
     fn encode_standing(&self, standing: ClusterStanding) -> Frame {
         let hello = Hello {
             kind: HELLO,
+            version: WIRE_VERSION,
             identity: self.identity(),
             standing,
         };
@@ -278,12 +292,6 @@ impl<P: Policy> Local for Running<P> {
         let partition = machine.node.partitions().next();
         let events = partition.map(|(_, it)| it.replica().knowledge().base().clone());
         events.unwrap_or_default()
-    }
-
-    fn is_catching_up(&self) -> bool {
-        let machine = self.mailbox.read();
-        let mut partitions = machine.node.partitions();
-        partitions.any(|(_, it)| it.status().is_catching_up)
     }
 
     fn mismatch(&self, peer: NodeId) -> Option<Mismatch> {
@@ -337,7 +345,7 @@ mod tests {
             .encode_standing(ClusterStanding::Member(ClusterId(7)));
         assert_eq!(
             hello.into_bytes(),
-            &b"\x70\x0clattice Cart\x00\x03\x03\x01\x02\x02\x02\x07"[..]
+            &b"\x72\x08\x0clattice Cart\x00\x03\x03\x01\x02\x02\x02\x07"[..]
         );
         let packet = Packet::<Lww> {
             kind: PACKET,
@@ -346,7 +354,7 @@ mod tests {
         };
         assert_eq!(
             wire::encode(&packet).into_bytes()[..],
-            [0x71, 151, 29, 96, 130, 22, 9, 225, 122, 4]
+            [0x71, 22, 71, 144, 163, 78, 179, 132, 35, 4]
         );
     }
 }

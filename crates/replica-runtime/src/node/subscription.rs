@@ -40,7 +40,7 @@ type Item = Result<Bytes, SubscriptionError>;
 /// |---|---|---|
 /// | [`Lagged`](SubscriptionError::Lagged) | The subscriber is 4,096 notifications behind. | Read the keys again. |
 /// | [`Missed`](SubscriptionError::Missed) | For some keys, no replica could report all changes: each has restarted, has already discarded changes that this node had not fetched, or does not reply. Or this node has stopped being a replica of a partition. | Read the keys again. |
-/// | [`Unreachable`](SubscriptionError::Unreachable) | No replica of some keys has reported for 3 seconds. The error repeats every 3 seconds until one does. | Start or upgrade the node that the error names. |
+/// | [`Unreachable`](SubscriptionError::Unreachable) | No replica of some keys has reported for 3 seconds. The error repeats every 3 seconds until one does. | Start the node that the error names. |
 #[derive(Debug)]
 pub struct Subscription {
     node: NodeId,

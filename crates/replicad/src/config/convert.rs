@@ -10,7 +10,7 @@ use super::settings::{Conflict, Settings};
 use crate::limits::Limits;
 use replica_runtime::cluster::{ConflictPolicy, StoreTerms};
 use replica_runtime::host::InboxLimits;
-use replica_runtime::net::tcp::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
+use replica_runtime::net::tcp::{TransportLimits, TransportOptions, TransportTimeouts};
 use replica_runtime::net::tls::{PeerTls, TlsError, Trust, client_facing};
 
 impl Settings {
@@ -228,7 +228,6 @@ impl Settings {
                 reconnect_max: Duration::from_millis(times.reconnect_max_ms),
                 stop: Duration::from_millis(times.stop_ms),
             },
-            versions: VERSIONS,
         })
     }
 }

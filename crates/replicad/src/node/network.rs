@@ -147,8 +147,7 @@ impl<S: StringPolicy> Service for Server<S> {
         let store = disk.reader();
         let sender = Arc::clone(transport);
         let mut last = LastFrame::default();
-        let router = move |to, (mut message, name): Traced<S>| {
-            message.fit_to(|| sender.version(to));
+        let router = move |to, (message, name): Traced<S>| {
             sender.send(
                 to,
                 last.encode(PeerMessage::space(message, name), PeerMessage::is_same),

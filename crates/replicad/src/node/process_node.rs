@@ -73,8 +73,6 @@ impl ProcessNode {
         }
         peers.retain(|peer| *peer != node);
         let joined_at = dir.invitation().map(|it| it.layout_version);
-        // The handshake advertises the address of this node only from wire version 6 on.
-        transport.versions.min = transport.versions.min.max(6);
         let terms = StoreTerms::new(options.conflict, &options.configs.strings);
         dir.keep_terms(terms)?;
         transport.terms = Some(terms);

@@ -3,19 +3,15 @@
 //! A frame is exactly one [`PeerMessage`] in postcard format. [`replica_runtime::host::wire`] describes
 //! how large values avoid being copied.
 //!
-//! The handshake agrees on a version for each connection ([`VERSIONS`](replica_runtime::net::tcp::VERSIONS)). A
-//! later version adds kinds of messages and changes none. One decoder therefore reads all versions, and
-//! the sender leaves out what the receiver's version lacks. Version 5 adds the error `CellTooLarge`.
-//! Version 6 adds steps, hashes, deadlines, deltas, probes and layouts, which a node sends only once
-//! no node of an earlier version remains. It also adds the reports of the status page. Version 7 adds
-//! the pages of a scan. The golden tests freeze the bytes.
+//! The handshake admits only peers of the same [wire version](replica_runtime::cluster::WIRE_VERSION).
+//! The golden tests freeze the bytes.
 
 #[cfg(test)]
 mod slice_tests;
 
 use bytes::Bytes;
 use replica::api::RequestId;
-use replica::protocol::{MessageOf, NodeMessage, map_values, visit_values};
+use replica::protocol::{MessageOf, map_values, visit_values};
 use replica::{NodeId, RequestError};
 use replica_runtime::cluster::ClusterStanding;
 use replica_runtime::host::wire::{self, WireFormat, is_same, weight};
@@ -141,21 +137,6 @@ impl<S: StringPolicy> PeerMessage<S> {
 }
 
 impl<S: StringPolicy> KeyspaceMessage<S> {
-    /// Replaces an error that the peer cannot decode. `version` is called only for such an error.
-    pub(super) fn fit_to(&mut self, version: impl FnOnce() -> u16) {
-        if let Self::Strings(NodeMessage::Answer {
-            result: Err(error), ..
-        })
-        | Self::Records(NodeMessage::Answer {
-            result: Err(error), ..
-        }) = self
-            && let RequestError::CellTooLarge { size, limit } = *error
-            && version() < 5
-        {
-            *error = RequestError::ValueTooLarge { size, limit };
-        }
-    }
-
     /// Whether both are the same message between partitions. Others count as different.
     fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
@@ -233,31 +214,5 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
             | Self::AskKeys(..)
             | Self::Keys(..) => true,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use replica::MultiValue;
-
-    #[test]
-    fn peer_of_version_4_gets_an_error_that_it_can_decode() {
-        let refusal = |error| {
-            KeyspaceMessage::<MultiValue>::Strings(NodeMessage::Answer {
-                number: 1,
-                result: Err(error),
-            })
-        };
-        let size = 2;
-        let limit = 1;
-        let mut message = refusal(RequestError::CellTooLarge { size, limit });
-        message.fit_to(|| 5);
-        assert_eq!(message, refusal(RequestError::CellTooLarge { size, limit }));
-        message.fit_to(|| 4);
-        assert_eq!(
-            message,
-            refusal(RequestError::ValueTooLarge { size, limit })
-        );
     }
 }

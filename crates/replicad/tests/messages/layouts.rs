@@ -11,7 +11,7 @@ use replicad::node::wire::{KeyspaceMessage, PeerMessage};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::upgraded::hex;
+use super::steps::hex;
 use super::{at, change, config};
 
 /// The virtual time between two rounds of messages.
@@ -133,7 +133,7 @@ fn each_kind_of_layout_message_has_frozen_bytes_that_decode_to_it() {
         format!("{kind} {}\n", hex(&message))
     };
     let samples: String = live.iter().map(sample).collect();
-    let lines = include_str!("wire-6-layouts.txt").lines();
+    let lines = include_str!("layouts.txt").lines();
     let lines = lines.filter(|line| !line.starts_with('#'));
     let frozen: BTreeMap<_, _> = lines.filter_map(|line| line.split_once(' ')).collect();
     assert!(frozen.keys().eq(live.keys()), "the nodes send:\n{samples}");

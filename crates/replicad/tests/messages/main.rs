@@ -1,7 +1,7 @@
 //! What nodes say to each other as bytes of somebody who lies: an error, or a message that harms nobody.
 
 mod layouts;
-mod upgraded;
+mod steps;
 
 use bytes::Bytes;
 use cap::Cap;

@@ -1,9 +1,8 @@
 //! Golden files: the bytes that nodes send each other, that clients keep, and that lie on the disk.
 //!
-//! A change of any of them is a break for whoever runs two versions beside each other, or has data: it needs a
-//! version of its own (`transport::VERSIONS`, the `FORMAT` of a store) and, for data, a way to read the old form. What is
-//! new is a new row. `UPDATE_GOLDEN=1 cargo test -p replicad --test server golden::` writes the files, and the difference in
-//! the history is the decision.
+//! After a release, a change needs a version of its own (`WIRE_VERSION`, or the `FORMAT` of a store),
+//! and stored data also needs a reader of the old form.
+//! `UPDATE_GOLDEN=1 cargo test -p replicad --test server golden::` writes the files.
 
 mod disk;
 mod files;

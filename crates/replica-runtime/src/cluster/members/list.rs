@@ -35,7 +35,7 @@ pub(crate) enum State {
 /// fields matters.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Record {
-    /// Only the node itself raises it. Zero marks an [adopted](List::adopt) record.
+    /// Only the node itself raises it.
     pub(super) version: u64,
     pub(super) state: State,
     /// Tells the processes with one ID apart.
@@ -84,18 +84,14 @@ enum Verdict {
 }
 
 impl Record {
-    pub(super) const fn is_adopted(&self) -> bool {
-        self.version == 0
-    }
-
     /// Returns whether a peer may send this record.
     pub(super) fn is_valid(&self) -> bool {
-        !self.is_adopted() && self.address.as_deref().is_none_or(is_address)
+        self.address.as_deref().is_none_or(is_address)
     }
 
     /// Returns whether digests cover the record. Others are forgotten at different times.
     fn is_compared(&self) -> bool {
-        self.state == State::Alive && !self.is_adopted()
+        self.state == State::Alive
     }
 }
 
@@ -185,18 +181,6 @@ impl List {
         Merge::Changed
     }
 
-    /// Lists a peer that publishes no record. That record stays on this node.
-    pub(super) fn adopt(&mut self, id: NodeId, address: Option<String>, now_ms: u64) {
-        let record = Record {
-            version: 0,
-            state: State::Alive,
-            boot_id: 0,
-            has_synced: true,
-            address,
-        };
-        self.set(id, record, now_ms);
-    }
-
     /// Suspects a member. Returns whether that is news.
     pub(super) fn suspect(&mut self, id: NodeId, now_ms: u64) -> bool {
         let Some(alive) = self.get(id).filter(|it| it.state == State::Alive) else {
@@ -225,7 +209,7 @@ impl List {
             verdict,
             since_ms: now_ms,
         };
-        let shown = |it: &Entry| (it.record.address.clone(), it.record.is_adopted());
+        let shown = |it: &Entry| it.record.address.clone();
         let is_same = member.map(shown) == entry.is_member().then(|| shown(&entry));
         self.revision += u64::from(!is_same);
         self.put(id, entry);

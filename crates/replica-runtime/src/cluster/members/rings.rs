@@ -50,7 +50,7 @@ pub(super) fn successors(
     chosen
 }
 
-/// Hashes a number like splitmix64. The rings and the digests of all versions must agree on it.
+/// Hashes a number like splitmix64. The rings and the digests of all nodes must agree on it.
 pub(super) const fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -199,25 +199,6 @@ fn list_stays_bounded_under_churn_and_forgets_in_the_end() {
 }
 
 #[test]
-fn released_peer_is_a_member_while_its_link_works_and_is_never_passed_on() {
-    let (mut one, mut two) = (node(1), node(2));
-    one.handle_link(NodeId(3), Some(Link::Released(Some("host:3".into()))));
-    connect(&mut one, &mut two);
-    run_for(&mut one, 1_000);
-    exchange(&mut one, &mut two);
-    assert_eq!((ids(&one), ids(&two)), (vec![1, 2, 3], vec![1, 2]));
-
-    one.handle_link(NodeId(3), None);
-    run_for(&mut one, 15_000);
-    assert_eq!(ids(&one), [1, 2]);
-    let is_dialled = |_| {
-        run_for(&mut one, 500);
-        one.dialled().contains(&(NodeId(3), Some("host:3".into())))
-    };
-    assert!((0..20).any(is_dialled), "it is not dialled again");
-}
-
-#[test]
 fn new_node_takes_no_other_new_node_for_the_cluster() {
     let (mut old, mut near, mut far) = (node(1), node(2), node(3));
     old.set_synced();

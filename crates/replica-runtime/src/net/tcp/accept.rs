@@ -18,7 +18,7 @@ use super::error::{LinkError, Refusal};
 use super::handshake::{self, Answer, Hello, Purpose, Welcome};
 use super::joining;
 use super::peer::Peer;
-use super::protocol::{Lane, Versions};
+use super::protocol::Lane;
 use super::receiving::Receiving;
 use super::seeds;
 use super::shared::{Shared, stopped};
@@ -42,7 +42,6 @@ struct Incoming {
     /// The ID under which this node has accepted the connection.
     node: NodeId,
     cluster: Option<ClusterId>,
-    offered: Versions,
     identity: Option<Identity>,
     receiving: Receiving,
     /// How long the peer may be silent, including the delay of an idle lane's heartbeats.
@@ -196,8 +195,7 @@ async fn greet(
     let (mut stream, identity) = accept_tls(tcp, shared).await?;
     let mut buffer = BytesMut::new();
     let frame = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
-    let versions = *shared.versions.borrow();
-    let checked = Hello::decode(&frame, versions).and_then(|hello| {
+    let checked = Hello::decode(&frame).and_then(|hello| {
         admit(shared, &hello, identity.as_ref(), address.ip())?;
         Ok(hello)
     });
@@ -205,7 +203,7 @@ async fn greet(
         Ok(hello) => hello,
         Err(error) => {
             if let LinkError::Refused(refusal) = &error {
-                let answer = Answer::refused(refusal).encode(versions);
+                let answer = handshake::encode(&Answer::refused(refusal));
                 write_frame(&mut stream, &answer).await?;
                 stream.shutdown().await?;
             }
@@ -215,8 +213,8 @@ async fn greet(
     shared.note_local(local);
     if hello.to == joining::ANY_MEMBER {
         let reply = match hello.purpose {
-            Purpose::Seed => seeds::reply(shared, &hello, (address.ip(), local), versions),
-            _ => joining::reply(shared, &hello, versions),
+            Purpose::Seed => seeds::reply(shared, &hello, (address.ip(), local)),
+            _ => joining::reply(shared, &hello),
         };
         write_frame(&mut stream, &reply).await?;
         stream.shutdown().await?;
@@ -227,20 +225,16 @@ async fn greet(
     if let Some(other) = peer.greeted_by(hello.process, address) {
         tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
     }
-    let offered = handshake::offered_versions(&frame)?;
-    peer.note_offered(offered);
     // Register the lane before replying, because the peer then closes the connection that this one
     // replaces.
     let lane = IncomingLane::new(shared, peer, &hello);
-    shared.handler.greeted(hello.node, offered);
     let ours = *shared.cluster.borrow();
     let answer = Answer::Welcome(Welcome {
         node: hello.to,
         cluster: ours,
         nonce: hello.nonce,
-        idle_delay_ms: hello.idle_delay_ms,
     });
-    write_frame(&mut stream, &answer.encode(versions)).await?;
+    write_frame(&mut stream, &handshake::encode(&answer)).await?;
     if let (None, Some(theirs)) = (ours, hello.cluster) {
         shared.handler.cluster(hello.node, theirs);
     }
@@ -251,7 +245,6 @@ async fn greet(
         lane,
         node: hello.to,
         cluster: hello.cluster,
-        offered,
         identity,
         receiving: Receiving::new(buffer, hello.lane, options.limits.max_frame_bytes),
         max_silence: dead.saturating_add(Duration::from_millis(hello.idle_delay_ms.into())),
@@ -336,9 +329,7 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
     let accepted_as = incoming.node;
     let mut node = shared.node.subscribe();
     let mut cluster = shared.cluster.subscribe();
-    let mut versions = shared.versions.subscribe();
     let theirs = incoming.cluster;
-    let offered = incoming.offered;
     let mut identity = incoming.identity.take();
     loop {
         tokio::select! {
@@ -350,9 +341,6 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
                     Ok(Err(refusal)) => refusal.into(),
                     _ => LinkError::Closed,
                 };
-            }
-            Ok(ours) = versions.wait_for(|ours| ours.common(offered).is_none()) => {
-                return Refusal::of_versions(*ours, offered).into();
             }
             cause = Identity::rejected(&mut identity) => return LinkError::Tls(cause),
             read = incoming.read_some() => if let Err(error) = read {

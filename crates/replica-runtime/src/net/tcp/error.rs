@@ -4,8 +4,8 @@ use replica::NodeId;
 use std::io;
 use std::time::Duration;
 
-use super::protocol::{MAX_GUESTS, VERSIONS, Versions};
-use crate::cluster::{ClusterId, TermsDifference};
+use super::protocol::MAX_GUESTS;
+use crate::cluster::{ClusterId, TermsDifference, WireMismatch};
 use crate::net::descriptors;
 
 /// An error from starting a transport.
@@ -96,7 +96,9 @@ impl LinkError {
         match self {
             // rustls reports a rejected certificate as invalid data.
             Self::Tls(cause) | Self::Io(cause) => cause.kind() == io::ErrorKind::InvalidData,
-            Self::RefusedByPeer(_) | Self::Malformed(_) => true,
+            Self::RefusedByPeer(_) | Self::Refused(Refusal::Version(_)) | Self::Malformed(_) => {
+                true
+            }
             _ => false,
         }
     }
@@ -105,16 +107,8 @@ impl LinkError {
 /// Why a connection is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error(
-        "no common protocol version: the refusing node supports versions {ours}, the refused node \
-         supports {theirs}"
-    )]
-    Version { ours: Versions, theirs: Versions },
-    #[error(
-        "no common protocol version: the cluster has been upgraded and needs version {needed} or \
-         later, but the refused node supports {theirs}; run a newer program on that node"
-    )]
-    Outdated { needed: u16, theirs: Versions },
+    #[error(transparent)]
+    Version(#[from] WireMismatch),
     #[error(
         "the connecting node claims to be {0}, but its certificate was not issued for that node"
     )]
@@ -148,19 +142,6 @@ pub(super) enum Refusal {
     Cluster { ours: ClusterId, theirs: ClusterId },
     #[error("all nodes of a cluster must have the same store settings, but {0}")]
     Terms(#[from] TermsDifference),
-}
-
-impl Refusal {
-    /// Returns the reason for rejecting a node that has no version in common with this one.
-    pub(super) const fn of_versions(ours: Versions, theirs: Versions) -> Self {
-        let needed = ours.min;
-        let is_raised = VERSIONS.min < needed && needed <= VERSIONS.max;
-        if is_raised && theirs.max < needed {
-            Self::Outdated { needed, theirs }
-        } else {
-            Self::Version { ours, theirs }
-        }
-    }
 }
 
 #[cfg(all(test, unix))]

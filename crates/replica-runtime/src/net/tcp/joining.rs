@@ -13,7 +13,7 @@ use tokio::time::{self, Instant};
 use super::error::LinkError;
 use super::handshake::{self, Answer, Hello, Purpose, Welcome, printable};
 use super::options::TransportOptions;
-use super::protocol::{LAYOUT_VERSION, Lane, VERSIONS, Versions};
+use super::protocol::Lane;
 use super::resolver::Resolver;
 use super::shared::Shared;
 use super::stream::{Stream, connect_to_one, read_frame, write_frame};
@@ -98,7 +98,7 @@ async fn is_member(seed: &str, invitation: &Invitation) -> bool {
 }
 
 /// Returns the frame with which a member replies to a request that has passed its checks.
-pub(super) fn reply(shared: &Shared, hello: &Hello, versions: Versions) -> Vec<u8> {
+pub(super) fn reply(shared: &Shared, hello: &Hello) -> Vec<u8> {
     let reply = match shared.handler.invite(hello.node, hello.cluster) {
         Ok(invitation) => Reply::Invited(invitation),
         Err(error) => {
@@ -106,15 +106,12 @@ pub(super) fn reply(shared: &Shared, hello: &Hello, versions: Versions) -> Vec<u
             Reply::Declined(error)
         }
     };
-    handshake::encode(versions, &reply)
+    handshake::encode(&reply)
 }
 
 fn decode_reply(seed: &str, frame: &[u8]) -> Result<Invitation, JoinError> {
-    let (versions, rest) = handshake::decode_prefix(frame).map_err(|e| failure(seed, &e))?;
-    if versions.max < LAYOUT_VERSION {
-        return Err(JoinError::NotReady);
-    }
-    let error = match postcard::take_from_bytes(rest).map(|(reply, _later)| reply) {
+    let message = handshake::strip_prefix(frame).map_err(|e| failure(seed, &e))?;
+    let error = match postcard::from_bytes(message) {
         Ok(Reply::Invited(invitation)) if invitation.is_valid() => return Ok(invitation),
         Ok(Reply::Refused(reason) | Reply::Declined(JoinError::Refused { reason, .. })) => {
             LinkError::RefusedByPeer(printable(&reason))
@@ -161,11 +158,7 @@ pub(super) async fn exchange(
         }
         None => Box::new(tcp),
     };
-    let versions = Versions {
-        min: LAYOUT_VERSION,
-        ..VERSIONS
-    };
-    write_frame(&mut stream, &hello.encode(versions)).await?;
+    write_frame(&mut stream, &handshake::encode(hello)).await?;
     read_frame(&mut stream, &mut BytesMut::new(), MAX_REPLY_BYTES).await
 }
 
@@ -188,15 +181,14 @@ pub fn check_first_frame(frame: &[u8]) {
     if let Err(error) = decode_reply("", frame) {
         assert!(!error.to_string().contains(char::is_control), "{error:?}");
     }
-    if let Ok(hello) = Hello::decode(frame, VERSIONS) {
-        let again = Hello::decode(&hello.encode(VERSIONS), VERSIONS);
+    if let Ok(hello) = Hello::decode(frame) {
+        let again = Hello::decode(&handshake::encode(&hello));
         assert_eq!(again.ok(), Some(hello));
     }
-    match Answer::decode(frame, VERSIONS) {
-        Ok((welcome, _)) => {
-            let again =
-                Answer::decode(&Answer::Welcome(welcome.clone()).encode(VERSIONS), VERSIONS);
-            assert_eq!(again.ok().map(|(again, _)| again), Some(welcome));
+    match Answer::decode(frame) {
+        Ok(welcome) => {
+            let again = Answer::decode(&handshake::encode(&Answer::Welcome(welcome.clone())));
+            assert_eq!(again.ok(), Some(welcome));
         }
         Err(error) => assert!(!error.to_string().contains(char::is_control), "{error:?}"),
     }

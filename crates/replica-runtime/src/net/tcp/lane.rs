@@ -1,5 +1,6 @@
 //! Sending: one task for each lane of each peer, which connects, writes and reconnects.
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::{Buf as _, BytesMut};
 use replica::NodeId;
 use std::future::poll_fn;
@@ -14,13 +15,12 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{self, Instant};
 
-use super::backoff::Backoff;
 use super::batch::Batch;
 use super::error::LinkError;
 use super::handshake::{self, Answer, Hello, Purpose};
 use super::heartbeats::{self, Heartbeats};
 use super::peer::Peer;
-use super::protocol::{LAYOUT_VERSION, Lane, Versions};
+use super::protocol::Lane;
 use super::shared::{Shared, stopped};
 use super::stream::{Stream, connect_to_one, read_frame, write_frame};
 use crate::cluster::ClusterId;
@@ -43,9 +43,6 @@ enum End {
     HelloChanged,
 }
 
-/// A connection that has completed its handshake, and the versions that the peer offered.
-type Greeted = (Stream, Versions);
-
 /// One lane to one peer.
 struct Dialler {
     shared: Arc<Shared>,
@@ -54,26 +51,28 @@ struct Dialler {
     lane: Lane,
     node: watch::Receiver<NodeId>,
     cluster: watch::Receiver<Option<ClusterId>>,
-    versions: watch::Receiver<Versions>,
     /// The name and the address of the last connection that completed its handshake.
     last_good: Option<(String, SocketAddr)>,
     /// The certificate of the latest TLS connection.
     identity: Option<Identity>,
     /// The idle delay and the purpose that this node named in the latest handshake.
     requested: (u32, Purpose),
-    /// The idle delay that the peer accepted in the latest handshake.
-    accepted_delay_ms: u32,
 }
 
 /// Keeps a lane connected until the transport stops or the peer is retired.
 pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), lane: Lane) {
     let mut stop = shared.stopped.clone();
     let times = shared.options.timeouts.clone();
-    let mut backoff = Backoff::new(times.reconnect_min, times.reconnect_max);
+    // The jitter can double a delay. It keeps peers that disconnected together from redialling together.
+    let backoff = ExponentialBuilder::new()
+        .with_min_delay(times.reconnect_min)
+        .with_max_delay(times.reconnect_min.max(times.reconnect_max / 2))
+        .with_jitter()
+        .without_max_times();
+    let mut delays = backoff.build();
     let mut dialler = Dialler {
         node: shared.node.subscribe(),
         cluster: shared.cluster.subscribe(),
-        versions: shared.versions.subscribe(),
         shared,
         to,
         peer,
@@ -81,7 +80,6 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
         last_good: None,
         identity: None,
         requested: (0, Purpose::Own),
-        accepted_delay_ms: 0,
     };
     let mut before = None;
     while !dialler.peer.is_retired() {
@@ -92,13 +90,12 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
         };
         drop(before.take());
         let ended = match connected {
-            Ok((mut stream, offered)) => {
+            Ok(mut stream) => {
                 let since = Instant::now();
                 dialler.is_up();
-                dialler.shared.handler.greeted(to, offered);
                 let ended = dialler.drive(&mut stream, &mut stop).await;
                 if since.elapsed() > times.reconnect_max {
-                    backoff.reset();
+                    delays = backoff.build();
                 }
                 // Keep the old connection until a new one replaces it, so that the peer sees no
                 // outage.
@@ -113,7 +110,7 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
             Err(error) => dialler.is_down(&error),
         }
         let wait = async {
-            let long = time::sleep(backoff.wait());
+            let long = time::sleep(delays.next().unwrap_or(times.reconnect_max));
             time::sleep(times.reconnect_min).await;
             tokio::select! {
                 () = dialler.peer.heard_of(lane) => {}
@@ -172,7 +169,7 @@ impl Dialler {
 
     /// Tries each of the peer's addresses, and returns the error of the first. Unless the lane is
     /// still up, it `may_wait` until the peer is wanted.
-    async fn connect_when_wanted(&mut self, may_wait: bool) -> Result<Greeted, LinkError> {
+    async fn connect_when_wanted(&mut self, may_wait: bool) -> Result<Stream, LinkError> {
         while !self.shared.wants(&self.peer) {
             if !may_wait || self.peer.is_retired() {
                 return Err(LinkError::Unlisted);
@@ -195,7 +192,7 @@ impl Dialler {
 
     /// Looks up the peer and connects to it. If DNS fails, tries the last good address: the
     /// handshake detects if another process has that address by now.
-    async fn connect(&mut self, name: &str) -> Result<Greeted, LinkError> {
+    async fn connect(&mut self, name: &str) -> Result<Stream, LinkError> {
         let dns = match self.shared.resolver.resolve(name).await {
             Ok(found) => return self.connect_to(name, name, found).await,
             Err(dns) => dns,
@@ -231,7 +228,7 @@ impl Dialler {
         name: &str,
         shown: &str,
         addresses: Vec<SocketAddr>,
-    ) -> Result<Greeted, LinkError> {
+    ) -> Result<Stream, LinkError> {
         let times = self.shared.options.timeouts.clone();
         let tcp = connect_to_one(shown, times.connect, addresses).await?;
         let address = tcp.peer_addr()?;
@@ -241,7 +238,7 @@ impl Dialler {
         Ok(greeted)
     }
 
-    async fn greet(&mut self, tcp: TcpStream) -> Result<Greeted, LinkError> {
+    async fn greet(&mut self, tcp: TcpStream) -> Result<Stream, LinkError> {
         tcp.set_nodelay(true)?;
         let options = &self.shared.options;
         let mut stream: Stream = match &options.tls {
@@ -253,8 +250,6 @@ impl Dialler {
             }
             None => Box::new(tcp),
         };
-        let versions = *self.versions.borrow_and_update();
-        let address = self.shared.own_address.clone();
         let (idle_delay_ms, purpose) = self.request();
         let hello = Hello {
             node: *self.node.borrow_and_update(),
@@ -265,29 +260,25 @@ impl Dialler {
             nonce: getrandom::u64().map_err(io::Error::other)?,
             process: self.shared.process,
             terms: options.terms,
-            address: address.filter(|_| versions.min >= LAYOUT_VERSION),
+            address: self.shared.own_address.clone(),
             idle_delay_ms,
             purpose,
         };
-        write_frame(&mut stream, &hello.encode(versions)).await?;
+        write_frame(&mut stream, &handshake::encode(&hello)).await?;
         let mut buffer = BytesMut::new();
         let answer = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
-        let (welcome, version) = Answer::decode(&answer, versions)?;
+        let welcome = Answer::decode(&answer)?;
         welcome.check(self.to, &hello)?;
         if !buffer.is_empty() {
             return Err(LinkError::Malformed(
                 "it sent unexpected data after its handshake reply",
             ));
         }
-        let offered = handshake::offered_versions(&answer)?;
-        self.peer.note_offered(offered);
         if let (None, Some(theirs)) = (hello.cluster, welcome.cluster) {
             self.shared.handler.cluster(self.to, theirs);
         }
-        self.peer.note_version(self.lane, version);
         self.requested = (idle_delay_ms, purpose);
-        self.accepted_delay_ms = hello.idle_delay_ms.min(welcome.idle_delay_ms);
-        Ok((stream, offered))
+        Ok(stream)
     }
 
     /// Writes queued frames and heartbeats until the connection ends.
@@ -300,12 +291,13 @@ impl Dialler {
         let peer = &*Arc::clone(&self.peer);
         let timeouts = &shared.options.timeouts;
         let now = Instant::now();
+        let (idle_delay_ms, _) = self.requested;
         let mut writer = Writer {
             shared: &shared,
             to: self.to,
             peer,
             lane: self.lane,
-            heartbeats: Heartbeats::new(timeouts, self.lane, self.accepted_delay_ms, now),
+            heartbeats: Heartbeats::new(timeouts, self.lane, idle_delay_ms, now),
             reported_idle: None,
             batch: Batch::default(),
             frames: Vec::new(),
@@ -333,7 +325,6 @@ impl Dialler {
                 cause = Identity::rejected(&mut self.identity) => return Err(LinkError::Tls(cause)),
                 _ = self.node.changed() => return Err(LinkError::Renamed),
                 _ = self.cluster.changed() => return Ok(End::HelloChanged),
-                _ = self.versions.changed() => return Ok(End::HelloChanged),
                 () = &mut timer => {
                     if writer.heartbeats.is_dead(Instant::now()) {
                         return Err(LinkError::Dead(writer.heartbeats.dead));

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use super::error::TransportError;
-use super::protocol::{Lane, VERSIONS, Versions};
+use super::protocol::Lane;
 use crate::cluster::{ClusterId, StoreTerms};
 use crate::net::tls::PeerTls;
 
@@ -38,8 +38,6 @@ pub struct TransportOptions {
     pub limits: TransportLimits,
     /// The timeouts and intervals.
     pub timeouts: TransportTimeouts,
-    /// The wire protocol versions to offer.
-    pub versions: Versions,
 }
 
 /// The limits on a transport's queues, frames and handshakes.
@@ -144,7 +142,6 @@ impl TransportOptions {
             tls: None,
             limits: TransportLimits::default(),
             timeouts: TransportTimeouts::default(),
-            versions: VERSIONS,
         }
     }
 

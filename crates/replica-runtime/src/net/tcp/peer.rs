@@ -1,8 +1,8 @@
 //! The transport's state for one peer.
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::addresses::Addresses;
 use super::counters::PeerCounters;
 use super::options::TransportLimits;
-use super::protocol::{Lane, Versions};
+use super::protocol::Lane;
 use super::queue::Queue;
 use crate::system::lock;
 
@@ -36,8 +36,6 @@ struct LaneOfPeer {
     /// Signals that the peer has just connected to this node, so that dialling it is likely to
     /// succeed.
     heard_of: Notify,
-    /// The most recently negotiated version.
-    version: AtomicU16,
 }
 
 #[derive(Debug, Default)]
@@ -54,8 +52,6 @@ struct Link {
     /// Whether each outgoing lane is idle and postpones its heartbeats.
     idle: [bool; 2],
     trouble: Option<String>,
-    /// The versions that the peer offered in its latest handshake, in either direction.
-    offered: Option<Versions>,
 }
 
 /// The last two processes that have identified themselves as this peer, with their addresses.
@@ -67,13 +63,11 @@ struct Greetings {
 }
 
 impl Peer {
-    /// Creates a peer that uses `version` until a version is negotiated. A peer with a configured
-    /// address is listed.
-    pub(super) fn new(address: Option<String>, limits: &TransportLimits, version: u16) -> Self {
+    /// Creates a peer, which is listed if it has a configured address.
+    pub(super) fn new(address: Option<String>, limits: &TransportLimits) -> Self {
         let lane = || LaneOfPeer {
             queue: Queue::new(limits.queue_frames, limits.queue_bytes),
             heard_of: Notify::new(),
-            version: AtomicU16::new(version),
         };
         Self {
             is_listed: AtomicBool::new(address.is_some()),
@@ -126,31 +120,6 @@ impl Peer {
 
     pub(super) const fn queue(&self, lane: Lane) -> &Queue {
         &self.lanes[lane as usize].queue
-    }
-
-    /// Records the version that was negotiated for a lane.
-    pub(super) fn note_version(&self, lane: Lane, version: u16) {
-        self.lanes[lane as usize].version.store(version, Relaxed);
-    }
-
-    /// Records the versions that the peer offered in a handshake. Call this before the lane counts
-    /// as connected.
-    pub(super) fn note_offered(&self, versions: Versions) {
-        lock(&self.link).offered = Some(versions);
-    }
-
-    /// Returns the versions that the peer last offered, while any of its lanes is connected.
-    pub(super) fn offered(&self) -> Option<Versions> {
-        let link = lock(&self.link);
-        let is_connected = link.up.contains(&true) || link.incoming != [0; 2];
-        link.offered.filter(|_| is_connected)
-    }
-
-    /// Returns the version that both lanes support. They can differ if the peer was replaced
-    /// between the two handshakes.
-    pub(super) fn version(&self) -> u16 {
-        let [small, large] = &self.lanes;
-        small.version.load(Relaxed).min(large.version.load(Relaxed))
     }
 
     /// Records a handshake from `process`. If two processes run as this peer, returns the other's
@@ -286,7 +255,7 @@ mod tests {
 
     #[test]
     fn two_processes_with_one_node_id_are_reported_and_a_restart_is_not() {
-        let peer = Peer::new(None, &TransportLimits::default(), 1);
+        let peer = Peer::new(None, &TransportLimits::default());
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
         for (process, port) in [(1, 11), (1, 12), (2, 21), (2, 22), (3, 31), (4, 41)] {
             assert_eq!(peer.greeted_by(process, at(port)), None, "{process}");

@@ -89,7 +89,7 @@ impl Shared {
         if !self.is_valid_id(node) {
             return self.peers.get(node);
         }
-        let create = || Peer::new(None, &self.options.limits, self.options.versions.min);
+        let create = || Peer::new(None, &self.options.limits);
         let (peer, is_new) = self.peers.get_or_insert(node, create);
         if is_new {
             self.spawn_lanes(node, &peer);

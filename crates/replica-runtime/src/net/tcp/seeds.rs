@@ -11,7 +11,7 @@ use tokio::time;
 use super::error::LinkError;
 use super::handshake::{self, Hello, Purpose, printable};
 use super::joining::{self, ANY_MEMBER, Reply};
-use super::protocol::{Lane, Versions};
+use super::protocol::Lane;
 use super::shared::Shared;
 use super::stream::connect_to_one;
 use crate::cluster::{Seed, is_address};
@@ -65,15 +65,10 @@ impl Finder {
 }
 
 /// Returns the reply to a request that has come from `source` to the IP address `local`.
-pub(super) fn reply(
-    shared: &Shared,
-    hello: &Hello,
-    (source, local): (IpAddr, IpAddr),
-    versions: Versions,
-) -> Vec<u8> {
+pub(super) fn reply(shared: &Shared, hello: &Hello, (source, local): (IpAddr, IpAddr)) -> Vec<u8> {
     let Some(own) = shared.own_address.as_ref().filter(|_| shared.is_gossip) else {
         let reason = "the seed belongs to a cluster without gossip".into();
-        return handshake::encode(versions, &Reply::Refused(reason));
+        return handshake::encode(&Reply::Refused(reason));
     };
     let node = shared.node();
     let has_rival = || {
@@ -90,17 +85,14 @@ pub(super) fn reply(
         address: handshake::with_host(own, local),
         twin: has_twin.then_some(hello.node),
     };
-    handshake::encode(versions, &Reply::Seed(seed))
+    handshake::encode(&Reply::Seed(seed))
 }
 
 fn decode_reply(frame: &[u8]) -> Result<Seed, LinkError> {
-    let (_, rest) = handshake::decode_prefix(frame)?;
-    match postcard::take_from_bytes(rest).map(|(reply, _later)| reply) {
+    match postcard::from_bytes(handshake::strip_prefix(frame)?) {
         Ok(Reply::Seed(seed)) if is_address(&seed.address) => Ok(seed),
         Ok(Reply::Refused(reason)) => Err(LinkError::RefusedByPeer(printable(&reason))),
-        _ => Err(LinkError::RefusedByPeer(
-            "a seed must be a gossip node of version 0.1.5 or later".into(),
-        )),
+        _ => Err(LinkError::Malformed("its reply does not name a node")),
     }
 }
 

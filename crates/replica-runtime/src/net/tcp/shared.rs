@@ -13,7 +13,6 @@ use tokio::time::Instant;
 use super::counters::Counters;
 use super::options::TransportOptions;
 use super::peer::Peer;
-use super::protocol::Versions;
 use super::resolver::Resolver;
 use super::table::Peers;
 use crate::cluster::ClusterId;
@@ -30,8 +29,6 @@ pub(super) struct Shared {
     pub(super) handler: Arc<dyn Handler>,
     pub(super) resolver: Resolver,
     pub(super) cluster: watch::Sender<Option<ClusterId>>,
-    /// The versions that this node offers. Only the minimum changes, and it only rises.
-    pub(super) versions: watch::Sender<Versions>,
     pub(super) peers: Peers,
     /// The address that this node gives to its peers, if it accepts unlisted nodes.
     pub(super) own_address: Option<String>,

@@ -131,3 +131,17 @@ async fn pair_with(change: impl Fn(&mut TransportOptions)) -> ([TcpTransport; 2]
     let transports = transports.try_into().expect("two");
     (transports, all.try_into().ok().expect("two"))
 }
+
+/// Returns whether `peer` has no connection to the transport, and is not reachable.
+fn is_disconnected(transport: &TcpTransport, peer: NodeId) -> bool {
+    let peer = transport.shared.peers.get(peer);
+    peer.is_none_or(|peer| !peer.has_incoming() && !peer.is_reachable())
+}
+
+/// Rejects every handshake, as a node with the wire versions 4 to 7 does.
+async fn refuse_as_wire_7(listener: TcpListener) {
+    while let Ok((mut tcp, _)) = listener.accept().await {
+        let _hello = stream::read_frame(&mut tcp, &mut bytes::BytesMut::new(), 1024).await;
+        let _closed = stream::write_frame(&mut tcp, b"replicad\x04\x07\x01\x02no").await;
+    }
+}

@@ -376,8 +376,6 @@ impl Builder {
             }
         }
         options.tls = self.tls;
-        // No release of this crate has an earlier version.
-        options.versions.min = tcp::LAYOUT_VERSION;
         options.limits.max_frame_bytes = frame_bytes(config);
         let own = self.advertise.or(listed);
         let own = own.unwrap_or_else(|| local.to_string());

@@ -88,7 +88,7 @@ impl Feeds {
 
     pub(super) fn ask(&self, member: NodeId, outbox: &Outbox) {
         if let Some(feed) = self.members.get(&member) {
-            outbox.send(member, Notice::AskChanges(feed.cursor));
+            outbox.send(member, &Notice::AskChanges(feed.cursor));
         }
     }
 
@@ -126,7 +126,7 @@ impl Feeds {
         for (member, feed) in &mut self.members {
             feed.silent_ticks += 1;
             if feed.silent_ticks >= RESEND_TICKS {
-                outbox.send(*member, Notice::AskChanges(feed.cursor));
+                outbox.send(*member, &Notice::AskChanges(feed.cursor));
             }
         }
         self.check_gaps();

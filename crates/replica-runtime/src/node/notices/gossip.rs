@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::syncing::Syncing;
 use super::{Notice, Outbox};
+use crate::cluster::Seed;
 use crate::cluster::members::{Link, Members};
-use crate::cluster::{Seed, is_address};
 use crate::host::{Control, Host, Signal};
 use crate::net::tcp::Finder;
 use crate::node::identity::Mismatch;
@@ -23,12 +23,8 @@ use crate::system::{milliseconds, random, unix_ms};
 /// The interval of [`Gossip::tick`].
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
-/// Offers the membership protocol. No node has this ID, so earlier releases ignore the notice.
-pub(super) const OFFER: NodeId = NodeId(0);
-
-/// The ticks between two offers, and those after which a peer that takes none counts as released.
-const OFFER_TICKS: u64 = 5;
-const RELEASED_TICKS: u64 = 20;
+/// The ticks between two [`Notice::Running`] to a peer that has not replied.
+const ANNOUNCE_TICKS: u64 = 5;
 
 /// The ticks after which the transport gets an unchanged list of peers again. It then frees those
 /// whose connections have closed.
@@ -37,14 +33,10 @@ const RELIST_TICKS: u64 = 50;
 /// The ticks in which another seed can accept a node that one has refused.
 const REFUSAL_TICKS: u64 = 30;
 
-/// The most peers in a reply to a released node, and the most released peers that a node seeks.
-const RELEASED_PEERS: usize = 8;
-
 /// The node's data, and what it knows about its peers' settings.
 pub(in crate::node) trait Local: Send + Sync {
     /// Returns the events that the node has for all keys.
     fn events(&self) -> CausalContext;
-    fn is_catching_up(&self) -> bool;
     fn mismatch(&self, peer: NodeId) -> Option<Mismatch>;
     /// Forgets the mismatches of the peers that are not `is_kept`.
     fn retain_mismatches(&self, is_kept: &dyn Fn(NodeId) -> bool);
@@ -82,8 +74,7 @@ pub(super) struct Gossip {
     refusal: Option<Refusal>,
     /// The ID that this node had before it met a twin.
     given_up: Option<NodeId>,
-    /// The linked peers, each with the tick of its first frame. A peer that loads its data sends none.
-    links: BTreeMap<NodeId, (Link, Option<u64>)>,
+    links: BTreeMap<NodeId, Link>,
     /// `None` once the node has synced.
     syncing: Option<Syncing>,
     /// What the transport was last told to dial, and what the handle was last told.
@@ -128,7 +119,7 @@ impl Gossip {
         gossip
     }
 
-    pub(super) fn tick(&mut self, host: &Host, outbox: &mut Outbox) {
+    pub(super) fn tick(&mut self, host: &Host, outbox: &Outbox) {
         self.ticks += 1;
         self.follow_address(host);
         self.follow_links(host, outbox);
@@ -148,20 +139,14 @@ impl Gossip {
         self.publish(host);
     }
 
-    /// Starts afresh with a peer that has just connected, and may run another version than before.
+    /// Starts afresh with a peer that has just connected, and may have restarted.
     pub(super) fn handle_connected(&mut self, host: &Host, peer: NodeId) {
         if host.is_reachable(peer) && self.local.mismatch(peer).is_none() {
             self.follow_address(host);
-            if self.links.insert(peer, (Link::New, None)).is_none() {
+            if self.links.insert(peer, Link::New).is_none() {
                 self.tell_protocol(host, peer, true);
             }
             self.members.handle_link(peer, Some(Link::New));
-        }
-    }
-
-    pub(super) fn handle_heard(&mut self, peer: NodeId) {
-        if let Some((_, heard)) = self.links.get_mut(&peer) {
-            heard.get_or_insert(self.ticks);
         }
     }
 
@@ -187,29 +172,21 @@ impl Gossip {
         });
     }
 
-    pub(super) fn receive(&mut self, host: &Host, from: NodeId, notice: Notice, outbox: &Outbox) {
+    pub(super) fn receive(&mut self, from: NodeId, notice: Notice, outbox: &Outbox) {
         match notice {
-            Notice::AskAddress(OFFER) => self.accept(from),
+            Notice::Running => self.accept(from),
             Notice::Members(message) => {
-                if !matches!(self.links.get(&from), Some((Link::Member, _))) {
+                if self.links.get(&from) != Some(&Link::Member) {
                     self.accept(from);
                 }
                 self.members.handle_message(from, message);
             }
             // The peer would take this node's events for the cluster's. It asks again.
             Notice::AskEvents if self.syncing.is_some() && self.members.may_know_of_data() => {}
-            Notice::AskEvents => outbox.send_understood(from, &Notice::Events(self.local.events())),
+            Notice::AskEvents => outbox.send(from, &Notice::Events(self.local.events())),
             Notice::Events(events) => {
                 if let Some(syncing) = &mut self.syncing {
                     syncing.handle_events(from, events);
-                }
-            }
-            Notice::AskPeers => outbox.send(from, Notice::Peers(self.sample(host, from))),
-            Notice::Peers(peers) => {
-                for (node, address) in peers.into_iter().take(RELEASED_PEERS) {
-                    if is_numbered(node) && address.as_deref().is_none_or(is_address) {
-                        self.members.handle_contact(node, address);
-                    }
                 }
             }
             _ => {}
@@ -225,7 +202,7 @@ impl Gossip {
 
     /// Starts the membership protocol with a peer that has shown that it takes part.
     fn accept(&mut self, peer: NodeId) {
-        if let Some((link, _)) = self.links.get_mut(&peer) {
+        if let Some(link) = self.links.get_mut(&peer) {
             *link = Link::Member;
             self.members.handle_link(peer, Some(Link::Member));
         }
@@ -247,10 +224,9 @@ impl Gossip {
         }
     }
 
-    /// Brings the links up to date with the transport, and finds out which version each peer runs.
-    fn follow_links(&mut self, host: &Host, outbox: &mut Outbox) {
+    /// Brings the links up to date with the transport, and announces this node to new peers.
+    fn follow_links(&mut self, host: &Host, outbox: &Outbox) {
         let mut reachable = host.reachable_nodes();
-        outbox.understanding.retain(|it| reachable.contains(it));
         reachable.retain(|peer| self.local.mismatch(*peer).is_none());
         let linked = self.links.keys().copied();
         let closed: Vec<_> = linked.filter(|it| !reachable.contains(it)).collect();
@@ -268,24 +244,10 @@ impl Gossip {
             }
         }
 
-        let mut released = Vec::new();
-        for (&peer, (link, heard)) in &mut self.links {
-            let has_declined = heard.is_some_and(|tick| self.ticks >= tick + RELEASED_TICKS);
-            if *link == Link::New && has_declined && is_numbered(peer) {
-                *link = Link::Released(host.address_of(peer));
-                self.members.handle_link(peer, Some(link.clone()));
+        for (&peer, link) in &self.links {
+            if *link == Link::New && self.ticks.is_multiple_of(ANNOUNCE_TICKS) {
+                outbox.send(peer, &Notice::Running);
             }
-            if *link != Link::Member && self.ticks.is_multiple_of(OFFER_TICKS) {
-                outbox.send(peer, Notice::AskAddress(OFFER));
-            }
-            released.extend(matches!(link, Link::Released(_)).then_some(peer));
-        }
-        // Released nodes publish no records, so a node learns of them by asking.
-        if (1..RELEASED_PEERS).contains(&released.len())
-            && self.ticks.is_multiple_of(RELEASED_TICKS)
-        {
-            let peer = released[random() as usize % released.len()];
-            outbox.send(peer, Notice::AskPeers);
         }
     }
 
@@ -294,16 +256,6 @@ impl Gossip {
         if !host.peers().contains(&peer) {
             self.control.send(Signal::GossipPeer(peer, is_linked));
         }
-    }
-
-    /// Returns some linked peers for the released node `to`, which accepts only numbers.
-    fn sample(&self, host: &Host, to: NodeId) -> Vec<(NodeId, Option<String>)> {
-        let linked = self.links.keys().copied();
-        let mut peers: Vec<_> = linked.filter(|it| *it != to && is_numbered(*it)).collect();
-        peers.sort_by_cached_key(|_| random());
-        peers.truncate(RELEASED_PEERS);
-        let with_address = |peer| (peer, host.address_of(peer));
-        peers.into_iter().map(with_address).collect()
     }
 
     /// Takes another ID, because another process has this node's. A numbered node keeps its number.
@@ -323,7 +275,7 @@ impl Gossip {
 
     fn flush(&mut self, outbox: &Outbox) {
         for (to, message) in self.members.take_messages() {
-            outbox.send_understood(to, &Notice::Members(message));
+            outbox.send(to, &Notice::Members(message));
         }
     }
 
@@ -381,10 +333,6 @@ impl Gossip {
 /// Returns an ID that is no number of a node.
 pub(in crate::node) fn random_id() -> NodeId {
     NodeId(MAX_NODES + 1 + (random() % u64::from(u32::MAX - MAX_NODES)) as u32)
-}
-
-const fn is_numbered(node: NodeId) -> bool {
-    matches!(node.0, 1..=MAX_NODES)
 }
 
 fn log(event: &MemberEvent) {

@@ -51,7 +51,7 @@ impl Polls {
             poll.scanned = Some(page.next);
             self.waiting.insert(to, poll);
         } else {
-            outbox.send(to, Notice::Changes(poll.asked, page));
+            outbox.send(to, &Notice::Changes(poll.asked, page));
         }
     }
 }

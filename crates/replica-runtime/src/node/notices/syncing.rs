@@ -15,9 +15,6 @@ use crate::system::random;
 /// The ticks between two requests for a peer's events.
 const ASK_TICKS: u64 = 5;
 
-/// The ticks for which a node with a released peer must have had nothing to fetch.
-const QUIET_TICKS: u64 = 20;
-
 #[derive(Debug, Default)]
 pub(super) struct Syncing {
     /// The first reply of each asked peer. One peer is not enough, because it may have the only
@@ -25,7 +22,6 @@ pub(super) struct Syncing {
     targets: BTreeMap<NodeId, Option<CausalContext>>,
     /// The tick of the next request.
     due: u64,
-    quiet_ticks: u64,
 }
 
 impl Syncing {
@@ -47,8 +43,6 @@ impl Syncing {
         local: &dyn Local,
         outbox: &Outbox,
     ) -> bool {
-        let is_quiet = source == Source::Released && !local.is_catching_up();
-        self.quiet_ticks = if is_quiet { self.quiet_ticks + 1 } else { 0 };
         match source {
             Source::Nobody => return true,
             Source::Members(mut peers) if tick >= self.due => {
@@ -56,13 +50,13 @@ impl Syncing {
                 if let Some(&peer) = peers.get(random() as usize % peers.len().max(1)) {
                     self.due = tick + ASK_TICKS;
                     self.targets.insert(peer, None);
-                    outbox.send_understood(peer, &Notice::AskEvents);
+                    outbox.send(peer, &Notice::AskEvents);
                 }
             }
             _ => {}
         }
         let events = local.events();
         let mut targets = self.targets.values().flatten();
-        self.quiet_ticks >= QUIET_TICKS || targets.any(|target| events.includes(target))
+        targets.any(|target| events.includes(target))
     }
 }

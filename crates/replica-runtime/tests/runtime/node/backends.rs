@@ -89,9 +89,7 @@ async fn tcp_transport_passes_the_conformance_suite() {
         let socket = |node: NodeId| &sockets[node.0 as usize - 1];
         let address = |node| socket(node).local_addr().expect("bound").to_string();
         let peers = peers.iter().map(|peer| (*peer, address(*peer))).collect();
-        let mut options = TransportOptions::new(node, "test", "", peers);
-        // Only this version accepts unlisted nodes.
-        options.versions.min = options.versions.max;
+        let options = TransportOptions::new(node, "test", "", peers);
         let listener = socket(node).try_clone()?;
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;

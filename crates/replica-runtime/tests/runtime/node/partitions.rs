@@ -18,7 +18,6 @@ async fn three_default_founders_spread_their_keys_to_a_fourth_node() -> TestResu
     Ok(())
 }
 
-/// Version 0.1.1 gives three founding nodes one partition.
 #[tokio::test]
 async fn default_founder_keeps_the_single_partition_of_its_directory_or_its_peers() -> TestResult {
     let root = tempfile::tempdir()?;
@@ -50,26 +49,5 @@ async fn default_founder_keeps_the_single_partition_of_its_directory_or_its_peer
         node.shutdown().await;
     }
     cluster.shutdown().await;
-    Ok(())
-}
-
-#[tokio::test]
-async fn default_founders_take_the_single_partition_of_another_founder() -> TestResult {
-    let mut cluster = Cluster::<Text>::start_with(3, patient).await;
-    for single in [1, 3] {
-        for id in 1..=3 {
-            cluster.stop(id).await;
-        }
-        let node = cluster
-            .builder(single)
-            .partitions(1)
-            .start::<Text>()
-            .await?;
-        for id in (1..=3).filter(|id| *id != single) {
-            cluster.restart(id).await;
-        }
-        until(async || node.put("k", &text("v")).level(Level::All).await.is_ok()).await;
-        node.shutdown().await;
-    }
     Ok(())
 }

@@ -95,39 +95,39 @@ async fn subscription_reports_that_its_node_has_left_a_replica_set() -> TestResu
     check_coverage(cluster.node(1), &mut [all]).await
 }
 
-/// Connects nodes 1 and 2. Of the frames that version 0.1.1 lacks, it drops some and repeats others.
+/// Connects nodes 1 and 2. It drops some notices, and repeats others.
 #[derive(Default)]
 struct Link {
     handlers: [OnceLock<Arc<dyn Handler>>; 2],
-    /// The first byte of the stamp in the first packet.
-    stamp: OnceLock<u8>,
     notices: AtomicUsize,
-    /// Until this is set, a notice arrives with an unknown stamp, as it does at version 0.1.1.
-    is_upgraded: AtomicBool,
+    /// Until this is set, every notice is lost.
+    carries_notices: AtomicBool,
 }
+
+/// The first byte of a notice.
+const NOTICE: u8 = 0x73;
 
 struct End(NodeId, Arc<Link>);
 
 impl Transport for End {
     fn send(&self, to: NodeId, frame: Frame) {
         let Self(from, link) = self;
-        let mut frame = frame.into_bytes().to_vec();
+        let frame = frame.into_bytes();
         let mut copies = 1;
-        if frame[0] == 0x71 && frame[1] != *link.stamp.get_or_init(|| frame[1]) {
+        if frame[0] == NOTICE {
             copies = [1, 2, 1, 1, 1, 1, 0][link.notices.fetch_add(1, Relaxed) % 7];
-            if !link.is_upgraded.load(Relaxed) {
-                assert_eq!(frame[9..], [0], "only a probe");
-                frame[1] ^= 1;
+            if !link.carries_notices.load(Relaxed) {
+                copies = 0;
             }
         }
         if let Some(handler) = link.handlers[to.0 as usize - 1].get() {
-            (0..copies).for_each(|_| handler.message(*from, frame.clone().into()));
+            (0..copies).for_each(|_| handler.message(*from, frame.clone()));
         }
     }
 }
 
 #[tokio::test]
-async fn subscription_reports_an_old_peer_and_loses_no_key_on_a_lossy_transport() -> TestResult {
+async fn subscription_reports_a_silent_peer_and_loses_no_key_on_a_lossy_transport() -> TestResult {
     let link = Arc::<Link>::default();
     let mut nodes = Vec::new();
     for id in [1, 2] {
@@ -148,6 +148,6 @@ async fn subscription_reports_an_old_peer_and_loses_no_key_on_a_lossy_transport(
         next(&mut all).await,
         Err(SubscriptionError::Unreachable(NodeId(2)))
     );
-    link.is_upgraded.store(true, Relaxed);
+    link.carries_notices.store(true, Relaxed);
     check_coverage(&nodes[1], &mut [all]).await
 }

@@ -78,14 +78,12 @@ pub enum SubscriptionError {
     /// The cluster has been dropped, so no more notifications will arrive.
     #[error("the subscription is closed because the cluster was dropped")]
     Closed,
-    /// Some keys are not being watched, because each of their replicas is unreachable or needs an
-    /// upgrade. The error names one of those replicas.
+    /// Some keys are not being watched, because each of their replicas is unreachable. The error
+    /// names one of those replicas.
     ///
     /// The error repeats until a replica of those keys responds. The subscription then reports the
     /// changes that were made in the meantime, or returns [`Missed`](Self::Missed).
-    #[error(
-        "the subscription does not cover the keys of {0}, which is unreachable or needs an upgrade"
-    )]
+    #[error("the subscription does not cover the keys of {0}, which is unreachable")]
     Unreachable(NodeId),
     /// Changes on the node that the error names may not have been reported. The subscriber must
     /// read its keys again.

@@ -2,6 +2,7 @@
 
 use super::*;
 use proptest::prelude::*;
+use replica::protocol::NodeMessage;
 use replica::{Command, Level, Lww, MultiValue, Request};
 
 use crate::model::policies::StorePolicy;

@@ -47,17 +47,6 @@ pub(crate) fn check_lines(file: &str, lines: &[String]) {
     assert_eq!(golden.len(), lines.len(), "rows of {file} are gone");
 }
 
-/// Every row that a file has is among these, also where files are to be written: the file of a version can only gain rows.
-pub(crate) fn check_none_changed(file: &str, rows: &[Row]) {
-    let lines: BTreeSet<String> = rows.iter().map(line).collect();
-    for golden in fs::read_to_string(path(file)).unwrap_or_default().lines() {
-        assert!(
-            lines.contains(golden),
-            "a row of {file} has changed, which takes a new version: {golden}"
-        );
-    }
-}
-
 fn line((name, bytes): &Row) -> String {
     format!("{name} {}", hex(bytes))
 }

@@ -333,7 +333,7 @@ async fn replaced_trust_disconnects_a_revoked_peer_until_it_has_a_new_certificat
     assert_eq!(next(&records[0].reachable).await, (NodeId(2), false));
     let trouble = || transports[0].trouble(NodeId(2)).unwrap_or_default();
     until("the cause", || trouble().contains("Revoked")).await;
-    let has_left = || transports[0].offered_versions(NodeId(2)).is_none();
+    let has_left = || is_disconnected(&transports[0], NodeId(2));
     until("both directions are closed", has_left).await;
 
     let authority = Authority::load(files.path()).expect("an authority");

@@ -1,6 +1,6 @@
 //! The idle lanes of a node with many peers.
 
-use super::strangers::{greet, hello, is_closed, play_node_two};
+use super::strangers::{greet, hello, is_closed};
 use super::*;
 use crate::net::tcp::handshake::{Answer, Hello, Welcome};
 use crate::net::tcp::stream::{read_frame, write_frame};
@@ -28,12 +28,12 @@ async fn one_of_a_thousand(heartbeat: Duration, dead: Duration) -> (TcpTransport
     (one, other)
 }
 
-/// Accepts the small lane of node 1 with the delay that it requests, and replies to one heartbeat.
+/// Accepts the small lane of node 1 , and replies to one heartbeat.
 async fn accept_idle_lane(listener: &TcpListener) -> TcpStream {
     loop {
         let (mut stream, _) = listener.accept().await.expect("node 1 dials");
         let frame = read_frame(&mut stream, &mut BytesMut::new(), 1024).await;
-        let hello = Hello::decode(&frame.expect("a frame"), VERSIONS).expect("a hello");
+        let hello = Hello::decode(&frame.expect("a frame")).expect("a hello");
         if hello.lane == Lane::Large {
             continue;
         }
@@ -41,9 +41,8 @@ async fn accept_idle_lane(listener: &TcpListener) -> TcpStream {
             node: TWO,
             cluster: None,
             nonce: hello.nonce,
-            idle_delay_ms: hello.idle_delay_ms,
         });
-        let sent = write_frame(&mut stream, &welcome.encode(VERSIONS)).await;
+        let sent = write_frame(&mut stream, &handshake::encode(&welcome)).await;
         sent.expect("node 1 reads");
         reply_to_heartbeat(&mut stream, &mut BytesMut::new()).await;
         return stream;
@@ -88,29 +87,13 @@ async fn receiver_with_few_peers_allows_the_requested_silence_and_no_more() {
             idle_delay_ms,
             ..hello()
         };
-        greet(&one, &hello, VERSIONS).await.expect("a welcome")
+        greet(&one, &hello).await.expect("a welcome")
     };
 
     let mut patient = connect(TWO, u32::MAX).await;
     is_closed(&mut connect(NodeId(3), 100).await).await;
     write_frame(&mut patient, b"late").await.expect("it reads");
     assert_eq!(next(&records.messages).await, (TWO, Bytes::from("late")));
-}
-
-#[tokio::test]
-async fn released_peer_gets_heartbeats_at_the_configured_interval() {
-    let (_one, listener) = one_of_a_thousand(Duration::from_millis(10), LIMIT).await;
-    let (mut stream, hello) = play_node_two(&listener).await;
-    assert!(hello.idle_delay_ms > 1_000);
-    let mut buffer = BytesMut::new();
-    // With the requested delay, these heartbeats would take longer than the limit.
-    let heartbeats = async {
-        for _ in 0..50 {
-            reply_to_heartbeat(&mut stream, &mut buffer).await;
-        }
-    };
-    let received = time::timeout(LIMIT, heartbeats).await;
-    received.expect("the heartbeats are not postponed");
 }
 
 #[tokio::test]

@@ -10,21 +10,14 @@ use tokio::net::TcpStream;
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
-/// Starts an upgraded node that accepts unlisted nodes and lists `peers`.
+/// Starts a node that accepts unlisted nodes and lists `peers`.
 async fn open(node: u32, peers: &[&TcpTransport]) -> TcpTransport {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let own = listener.local_addr().expect("an address").to_string();
     let peers = peers.iter();
     let peers = peers.map(|peer| (peer.shared.options.node, peer.address().to_string()));
-    let mut options = TransportOptions::new(NodeId(node), "demo", "", peers.collect());
-    options.versions.min = LAYOUT_VERSION;
+    let options = TransportOptions::new(NodeId(node), "demo", "", peers.collect());
     TcpTransport::start_open(listener, options, recorder().0, own).expect("it starts")
-}
-
-async fn first_frame(listener: &TcpListener) -> (TcpStream, BytesMut) {
-    let (mut stream, _) = listener.accept().await.expect("it dials");
-    let frame = read_frame(&mut stream, &mut BytesMut::new(), 1024).await;
-    (stream, frame.expect("a frame"))
 }
 
 #[tokio::test]
@@ -46,34 +39,11 @@ async fn peers_are_added_and_removed_while_the_transport_runs() {
         one.set_peers(&[]);
         until("the removed node is refused", || {
             let trouble = two.trouble(ONE).unwrap_or_default();
-            trouble.contains("not in the accepting node's list")
-                && one.offered_versions(TWO).is_none()
+            trouble.contains("not in the accepting node's list") && is_disconnected(&one, TWO)
         })
         .await;
         assert_eq!(one.peers().count(), 0);
     }
-}
-
-#[tokio::test]
-async fn address_is_announced_only_after_the_upgrade() {
-    let (mut listeners, nodes) = listeners(2).await;
-    let own = listeners.remove(0);
-    let address = nodes[0].1.clone();
-    let one = TcpTransport::start_open(own, options(1, &nodes), recorder().0, address.clone());
-    let (_stream, frame) = first_frame(&listeners[0]).await;
-    let hello = Hello::decode(&frame, VERSIONS).expect("a hello");
-    assert_eq!(hello.address, None);
-    assert_eq!(hello.encode(VERSIONS), frame, "nothing is appended");
-
-    let one = one.expect("it starts");
-    one.require_version(LAYOUT_VERSION);
-    let hello = loop {
-        let (_, frame) = first_frame(&listeners[0]).await;
-        if handshake::offered_versions(&frame).ok() == Some(one.versions()) {
-            break Hello::decode(&frame, VERSIONS).expect("a hello");
-        }
-    };
-    assert_eq!(hello.address, Some(address));
 }
 
 #[tokio::test]
@@ -122,9 +92,9 @@ async fn guests_are_limited_and_one_that_disconnects_frees_its_place() {
             address: elsewhere.local_addr().ok().map(|it| it.to_string()),
         };
         let mut stream = TcpStream::connect(one.address()).await?;
-        write_frame(&mut stream, &hello.encode(VERSIONS)).await?;
+        write_frame(&mut stream, &handshake::encode(&hello)).await?;
         let answer = read_frame(&mut stream, &mut BytesMut::new(), 1024).await?;
-        Answer::decode(&answer, VERSIONS).map(|_| stream)
+        Answer::decode(&answer).map(|_| stream)
     };
     let mut guests = Vec::new();
     for node in (2..).take(MAX_GUESTS) {
@@ -142,11 +112,12 @@ async fn guests_are_limited_and_one_that_disconnects_frees_its_place() {
 async fn joining_names_an_old_seed_another_cluster_name_and_a_silent_seed() {
     let (mut listeners, nodes) = listeners(3).await;
     let mut joiner = TransportOptions::new(NodeId(4), "demo", "", Vec::new());
-    let mut old = TransportOptions::new(ONE, "demo", "", Vec::new());
-    old.versions.max = LAYOUT_VERSION - 1;
-    let _old = TcpTransport::start_on(listeners.remove(0), old, recorder().0);
-    let joined = join(&nodes[0].1, &joiner, None, Duration::ZERO).await;
-    assert_eq!(joined, Err(JoinError::NotReady));
+    tokio::spawn(refuse_as_wire_7(listeners.remove(0)));
+    let joined = join(&nodes[0].1, &joiner, None, LIMIT).await;
+    assert!(
+        matches!(&joined, Err(JoinError::Refused { reason, .. }) if reason.contains("older wire version")),
+        "{joined:?}"
+    );
 
     let other = TransportOptions::new(TWO, "other", "", Vec::new());
     let _other = TcpTransport::start_on(listeners.remove(0), other, recorder().0);

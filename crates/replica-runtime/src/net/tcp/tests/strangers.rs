@@ -42,18 +42,14 @@ pub(super) fn hello() -> Hello {
 }
 
 /// Says hello to a node. Its connection, or why not.
-pub(super) async fn greet(
-    to: &TcpTransport,
-    hello: &Hello,
-    versions: Versions,
-) -> Result<TcpStream, String> {
+pub(super) async fn greet(to: &TcpTransport, hello: &Hello) -> Result<TcpStream, String> {
     let mut stream = TcpStream::connect(to.address()).await.expect("it listens");
-    let bytes = hello.encode(versions);
+    let bytes = handshake::encode(hello);
     write_frame(&mut stream, &bytes).await.expect("it reads");
     let mut buffer = BytesMut::new();
     let answer = read_frame(&mut stream, &mut buffer, 1024).await;
     let answer = answer.map_err(|error| error.to_string())?;
-    let (welcome, _) = Answer::decode(&answer, versions).map_err(|error| error.to_string())?;
+    let welcome = Answer::decode(&answer).map_err(|error| error.to_string())?;
     assert_eq!((welcome.node, welcome.nonce), (NodeId(1), hello.nonce));
     Ok(stream)
 }
@@ -71,7 +67,7 @@ async fn rejected_node_receives_the_reason() {
     let refused = async |change: &dyn Fn(&mut Hello)| {
         let mut hello = hello();
         change(&mut hello);
-        greet(&one, &hello, VERSIONS).await.expect_err("refused")
+        greet(&one, &hello).await.expect_err("refused")
     };
     let reasons = [
         (
@@ -102,16 +98,8 @@ async fn rejected_node_receives_the_reason() {
             "{reason}"
         );
     }
-    let later = Versions { min: 50, max: 60 };
-    let reason = greet(&one, &hello(), later).await.expect_err("refused");
-    assert_eq!(
-        reason,
-        "the peer refused: no common protocol version: the refusing node supports versions 4 to \
-         7, the refused node supports 50 to 60"
-    );
-    assert_eq!(one.counters().refused.load(Relaxed), 6);
-    let both = Versions { min: 4, max: 5 };
-    assert!(greet(&one, &hello(), both).await.is_ok());
+    assert_eq!(one.counters().refused.load(Relaxed), 5);
+    assert!(greet(&one, &hello()).await.is_ok());
 }
 
 #[tokio::test]
@@ -120,7 +108,7 @@ async fn nodes_that_differ_about_their_store_do_not_connect() {
     let (one, _records, _peers) = node_one(|options| options.terms = Some(ours)).await;
     let greet_with = async |terms: StoreTerms| {
         let terms = Some(terms);
-        greet(&one, &Hello { terms, ..hello() }, VERSIONS).await
+        greet(&one, &Hello { terms, ..hello() }).await
     };
     let partitions = ours.partitions / 2;
     let other = StoreTerms { partitions, ..ours };
@@ -141,100 +129,27 @@ async fn nodes_that_differ_about_their_store_do_not_connect() {
 }
 
 #[tokio::test]
-async fn a_mixed_pair_speaks_the_latest_version_that_both_know() {
-    let (mut listeners, nodes) = listeners(2).await;
-    let (handler, _records) = recorder();
-    let own = listeners.remove(0);
-    let both = Versions {
-        max: VERSIONS.max + 1,
-        ..VERSIONS
-    };
-    let mut later = options(1, &nodes);
-    later.versions = both;
-    let one = TcpTransport::start_on(own, later, handler).expect("it starts");
-    assert_eq!(one.version(NodeId(2)), VERSIONS.min, "not agreed on yet");
-    let earlier = options(2, &nodes);
-    let (handler, _records) = recorder();
-    let own = listeners.remove(0);
-    let two = TcpTransport::start_on(own, earlier.clone(), handler).expect("it starts");
-    until("they talk", || {
-        one.is_reachable(NodeId(2)) && two.is_reachable(NodeId(1))
+async fn older_peer_is_refused_and_both_nodes_learn_what_to_do() {
+    let (one, _records, mut listeners) = node_one(|_| ()).await;
+    tokio::spawn(refuse_as_wire_7(listeners.remove(0)));
+    until("the node names the cause", || {
+        let trouble = one.trouble(NodeId(2)).unwrap_or_default();
+        trouble.contains("an older wire version (7) than this node (8); stop all nodes")
     })
     .await;
-    assert_eq!(one.version(NodeId(2)), VERSIONS.max);
-    assert_eq!(two.version(NodeId(1)), VERSIONS.max);
-    // The other is replaced by a program of the later version.
-    two.stop().await;
-    until("it is noticed", || !one.is_reachable(NodeId(2))).await;
-    let own = TcpListener::bind(two.address()).await.expect("its address");
-    let same = TransportOptions {
-        versions: both,
-        ..earlier
-    };
-    let (handler, _records) = recorder();
-    let two = TcpTransport::start_on(own, same, handler).expect("it starts");
-    until("they talk again", || {
-        one.is_reachable(NodeId(2)) && two.is_reachable(NodeId(1))
-    })
-    .await;
-    assert_eq!(one.version(NodeId(2)), both.max);
-    assert_eq!(two.version(NodeId(1)), both.max);
-}
 
-#[tokio::test]
-async fn raised_minimum_version_reaches_new_peers_and_disconnects_old_ones() {
-    let (listeners, nodes) = listeners(3).await;
-    let mut started = (1..).zip(listeners).map(|(node, listener)| {
-        let mut options = options(node, &nodes);
-        options.versions.max -= u16::from(node == 3);
-        TcpTransport::start_on(listener, options, recorder().0).expect("it starts")
-    });
-    let [one, new, old] = [(); 3].map(|()| started.next().expect("three nodes"));
-    let is_connected = || [2, 3].iter().all(|node| one.is_reachable(NodeId(*node)));
-    until("they talk", is_connected).await;
-    assert_eq!(one.offered_versions(NodeId(3)), Some(old.versions()));
-    one.require_version(VERSIONS.max);
-    until("the new peer learns the minimum", || {
-        new.offered_versions(NodeId(1)) == Some(one.versions())
-    })
-    .await;
-    until("the old peer is told the reason", || {
-        let trouble = old.trouble(NodeId(1)).unwrap_or_default();
-        trouble.contains("has been upgraded") && one.offered_versions(NodeId(3)).is_none()
-    })
-    .await;
-    assert_eq!(one.versions().min, VERSIONS.max);
-}
-
-#[tokio::test]
-async fn a_mixed_pair_says_why_it_does_not_talk() {
-    let (mut listeners, nodes) = listeners(2).await;
-    let (handler, _records) = recorder();
-    let own = listeners.remove(0);
-    let one = TcpTransport::start_on(own, options(1, &nodes), handler).expect("it starts");
-    let mut later = options(2, &nodes);
-    later.versions = Versions { min: 50, max: 60 };
-    let (handler, _records) = recorder();
-    let two = TcpTransport::start_on(listeners.remove(0), later, handler).expect("it starts");
-    let says = |transport: &TcpTransport, node, text: &str| {
-        transport
-            .trouble(NodeId(node))
-            .is_some_and(|trouble| trouble.contains(text))
-    };
-    until("both say so", || {
-        says(
-            &one,
-            2,
-            "no common protocol version: the refusing node supports versions 50 to 60, the \
-             refused node supports 4 to 7",
-        ) && says(
-            &two,
-            1,
-            "no common protocol version: the refusing node supports versions 4 to 7, the refused \
-             node supports 50 to 60",
-        )
-    })
-    .await;
+    let mut stream = TcpStream::connect(one.address()).await.expect("it listens");
+    let sent = write_frame(&mut stream, b"replicad\x04\x07any hello").await;
+    sent.expect("it reads");
+    let answer = read_frame(&mut stream, &mut BytesMut::new(), 1024).await;
+    let reason = Answer::decode(&answer.expect("a reply"))
+        .expect_err("refused")
+        .to_string();
+    assert!(
+        reason.contains("a newer wire version (8) than this node (7); stop all nodes"),
+        "{reason}"
+    );
+    is_closed(&mut stream).await;
 }
 
 #[tokio::test]
@@ -261,7 +176,7 @@ async fn bytes_that_are_no_handshake_close_the_connection_and_nothing_else() {
         one.counters().refused.load(Relaxed) == 6
     })
     .await;
-    let mut good = greet(&one, &hello(), VERSIONS).await.expect("welcome");
+    let mut good = greet(&one, &hello()).await.expect("welcome");
     write_frame(&mut good, b"message").await.expect("it reads");
     assert_eq!(
         next(&records.messages).await,
@@ -305,7 +220,7 @@ async fn connections_that_say_nothing_keep_no_peer_out() {
     })
     .await;
     let mut idle = idle(&one, 7).await;
-    assert!(greet(&one, &hello(), VERSIONS).await.is_ok());
+    assert!(greet(&one, &hello()).await.is_ok());
     for stream in &mut idle[..4] {
         is_closed(stream).await;
     }
@@ -341,12 +256,12 @@ async fn a_peer_that_announces_too_much_or_falls_silent_is_disconnected() {
         options.timeouts.dead = Duration::from_millis(400);
     })
     .await;
-    let mut huge = greet(&one, &hello(), VERSIONS).await.expect("welcome");
+    let mut huge = greet(&one, &hello()).await.expect("welcome");
     huge.write_all(&[0xff, 0xff, 0xff, 0xff, 1, 2, 3])
         .await
         .expect("written");
     is_closed(&mut huge).await;
-    let mut silent = greet(&one, &hello(), VERSIONS).await.expect("welcome");
+    let mut silent = greet(&one, &hello()).await.expect("welcome");
     silent
         .write_all(&[0, 0, 0, 100, 1, 2, 3])
         .await
@@ -361,10 +276,10 @@ async fn a_peer_that_announces_too_much_or_falls_silent_is_disconnected() {
 #[tokio::test]
 async fn a_later_connection_takes_the_place_of_an_earlier() {
     let (one, records, _peers) = node_one(|_| {}).await;
-    let mut first = greet(&one, &hello(), VERSIONS).await.expect("welcome");
+    let mut first = greet(&one, &hello()).await.expect("welcome");
     write_frame(&mut first, b"1").await.expect("it reads");
     next(&records.messages).await;
-    let mut second = greet(&one, &hello(), VERSIONS).await.expect("welcome");
+    let mut second = greet(&one, &hello()).await.expect("welcome");
     is_closed(&mut first).await;
     write_frame(&mut second, b"2").await.expect("it reads");
     assert_eq!(next(&records.messages).await.1, b"2"[..]);
@@ -377,14 +292,13 @@ pub(super) async fn play_node_two(listener: &TcpListener) -> (TcpStream, Hello) 
     let frame = read_frame(&mut stream, &mut buffer, 1024)
         .await
         .expect("it greets");
-    let hello = Hello::decode(&frame, VERSIONS).expect("it greets");
+    let hello = Hello::decode(&frame).expect("it greets");
     let welcome = handshake::Welcome {
         node: NodeId(2),
         cluster: None,
         nonce: hello.nonce,
-        idle_delay_ms: 0,
     };
-    let answer = Answer::Welcome(welcome).encode(VERSIONS);
+    let answer = handshake::encode(&Answer::Welcome(welcome));
     write_frame(&mut stream, &answer).await.expect("it reads");
     (stream, hello)
 }
@@ -430,7 +344,7 @@ async fn a_peer_that_does_not_connect_to_this_node_is_not_reachable() {
     {}
     assert!(!one.is_reachable(NodeId(2)));
     let greet_on = async |lane| {
-        let greeted = greet(&one, &Hello { lane, ..hello() }, VERSIONS).await;
+        let greeted = greet(&one, &Hello { lane, ..hello() }).await;
         greeted.expect("welcome")
     };
     let _small = greet_on(Lane::Small).await;

@@ -1,4 +1,4 @@
-//! The messages of wire version 6: their frozen bytes, and corrupted copies of them.
+//! The messages of steps, ballots, deltas and batches: their frozen bytes, and corrupted copies of them.
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Dot};
@@ -25,7 +25,7 @@ pub(crate) fn hex(value: &impl serde::Serialize) -> String {
 }
 
 fn frozen() -> Vec<&'static str> {
-    let lines = include_str!("wire-6.txt").lines();
+    let lines = include_str!("steps.txt").lines();
     lines.filter(|line| !line.starts_with('#')).collect()
 }
 
@@ -173,8 +173,8 @@ fn steps_their_results_and_their_cell_keep_their_bytes() {
     assert_eq!(found[..], frozen()[..4]);
 }
 
-/// Returns one message of each kind that only an upgraded cluster sends.
-fn new_kinds() -> Vec<Message<RecordCell>> {
+/// Returns one message of each kind that deltas and ballots need.
+fn kinds() -> Vec<Message<RecordCell>> {
     let dot = Dot::new(ReplicaId(1), 2);
     let key = Bytes::from("k");
     let known: Arc<CausalContext> = Arc::new([dot].into_iter().collect());
@@ -227,7 +227,7 @@ fn new_kinds() -> Vec<Message<RecordCell>> {
 }
 
 #[test]
-fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
+fn messages_outcomes_and_errors_keep_their_bytes() {
     let executed = Outcome::<RecordCell>::Executed {
         reply: "r".into(),
         mode: Mode::Atomic,
@@ -244,13 +244,13 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
             message: "p".into(),
         },
     ];
-    let mut found: Vec<_> = new_kinds().iter().map(hex).collect();
+    let mut found: Vec<_> = kinds().iter().map(hex).collect();
     let moving = RequestError::Moving {
         partition: replica::api::PartitionId(2),
     };
     found.extend([hex(&executed), hex(&errors), hex(&moving)]);
     let first = Dot::new(ReplicaId(1), 2);
-    let listings = new_kinds()[0].listings().to_vec();
+    let listings = kinds()[0].listings().to_vec();
     let batches = [
         Message::Writes { first, listings },
         Message::Acknowledgements { first, count: 3 },
@@ -271,13 +271,13 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
 
 #[test]
 fn batch_of_pushes_keeps_its_bytes() {
-    let listings = new_kinds()[0].listings().to_vec();
+    let listings = kinds()[0].listings().to_vec();
     let batch = Message::Repairs { listings };
     assert_eq!(hex(&batch), "1a0100016b000001010101010000");
 }
 
 #[test]
-fn new_messages_survive_their_encoding() {
+fn step_messages_survive_their_encoding() {
     let mut deltas = 0;
     for frame in FRAMES.iter() {
         let message = PeerMessage::<Register>::decode(frame).expect("its own bytes");
@@ -303,7 +303,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn changed_new_messages_are_errors_or_harmless(
+    fn changed_step_messages_are_errors_or_harmless(
         cases in prop::collection::vec((any::<usize>(), prop::collection::vec(change(), 1..3)), 1..400),
     ) {
         let mut strings = strings().0;
