@@ -344,6 +344,8 @@ fn node_of_many_partitions_bounds_its_bytes_in_flight() {
         let mut simulation = start(config);
         simulation.fail(BEHIND);
         fill(&mut simulation, 0..256, MIB / 8);
+        // By then the peers have stopped waiting for the node's acknowledgements.
+        simulation.run_for(15_000);
         simulation.set_capacity(Some(Capacity::new(2 * MBIT)));
         let before = simulation.bytes();
         simulation.restart(BEHIND);
