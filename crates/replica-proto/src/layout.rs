@@ -125,7 +125,8 @@ impl Quorums {
     }
 
     /// Returns the configuration of a single replica set with these quorums.
-    pub(crate) fn config(self) -> Config {
+    #[doc(hidden)]
+    pub fn config(self) -> Config {
         Config {
             write_quorum: self.write,
             read_quorum: self.read,
@@ -142,12 +143,14 @@ impl Quorums {
     ///
     /// The sealed replicas have every acknowledged write. The others are too few to acknowledge a
     /// write, to answer a read that must see one, or to be the sources of a recovery.
-    pub(crate) fn sealing(self) -> usize {
+    #[doc(hidden)]
+    pub fn sealing(self) -> usize {
         self.meeting_writes().max(self.write as usize)
     }
 
     /// Returns how many replicas must serve a new epoch before the previous replicas may leave.
-    pub(crate) fn settling(self) -> usize {
+    #[doc(hidden)]
+    pub fn settling(self) -> usize {
         self.write.max(self.replication_factor / 2 + 1) as usize
     }
 
@@ -156,7 +159,8 @@ impl Quorums {
     /// If the live replicas are too few for a write quorum, all of them suffice, provided that they
     /// are a majority. They then have every acknowledged write, and the dead replicas are too few
     /// to acknowledge a write or to be the sources of a recovery.
-    pub(crate) fn sealing_among(self, live: usize) -> usize {
+    #[doc(hidden)]
+    pub fn sealing_among(self, live: usize) -> usize {
         let majority = self.replication_factor as usize / 2 + 1;
         let sufficient = live.max(majority).max(self.meeting_writes());
         self.sealing().min(sufficient)
@@ -273,12 +277,14 @@ impl Layout {
     }
 
     /// Iterates over the IDs of the members, in ascending order.
-    pub(crate) fn member_ids(&self) -> impl Iterator<Item = NodeId> {
+    #[doc(hidden)]
+    pub fn member_ids(&self) -> impl Iterator<Item = NodeId> {
         self.members.keys().copied()
     }
 
     /// Iterates over the assignments that are copying or have switched.
-    pub(crate) fn unsettled(&self) -> impl Iterator<Item = (PartitionId, &Assignment)> {
+    #[doc(hidden)]
+    pub fn unsettled(&self) -> impl Iterator<Item = (PartitionId, &Assignment)> {
         self.assignments().filter(|(_, a)| !a.is_settled())
     }
 
@@ -290,7 +296,8 @@ impl Layout {
         self.plan_version
     }
 
-    pub(crate) fn assignment(&self, partition: PartitionId) -> Option<&Assignment> {
+    #[doc(hidden)]
+    pub fn assignment(&self, partition: PartitionId) -> Option<&Assignment> {
         match partition {
             PartitionId::LAYOUT => Some(&self.own),
             PartitionId(index) => self.partitions.get(index as usize),
@@ -298,13 +305,15 @@ impl Layout {
     }
 
     /// Iterates over all assignments. The layout's own is the last.
-    pub(crate) fn assignments(&self) -> impl Iterator<Item = (PartitionId, &Assignment)> {
+    #[doc(hidden)]
+    pub fn assignments(&self) -> impl Iterator<Item = (PartitionId, &Assignment)> {
         let of_keys = self.partitions().zip(&self.partitions);
         of_keys.chain([(PartitionId::LAYOUT, &self.own)])
     }
 
     /// Returns whether a layout from a peer or from storage is consistent in itself.
-    pub(crate) fn is_valid(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_valid(&self) -> bool {
         let is_valid = |a: &Assignment| {
             a.is_valid(self.version) && a.seats().all(|seat| self.members.contains_key(&seat.node))
         };

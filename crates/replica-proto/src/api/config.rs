@@ -430,7 +430,8 @@ impl Config {
     }
 
     /// Returns this configuration for `node`, with that node's gossip peers from `peers`, if any.
-    pub(crate) fn of_node(&self, node: NodeId, peers: &BTreeMap<NodeId, Vec<NodeId>>) -> Self {
+    #[doc(hidden)]
+    pub fn of_node(&self, node: NodeId, peers: &BTreeMap<NodeId, Vec<NodeId>>) -> Self {
         let mut config = Self {
             node,
             ..self.clone()

@@ -157,7 +157,8 @@ impl Change {
     }
 
     /// Returns whether the change may be applied while another one runs.
-    pub(crate) fn is_amendment(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_amendment(&self) -> bool {
         !self.reshapes() && self.amends()
     }
 

@@ -119,7 +119,8 @@ struct Progress<'a, R> {
 
 impl Layout {
     /// Returns the layout after every step that the reports allow, or `None` if they allow none.
-    pub(crate) fn step(&self, reports: &impl Reports) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn step(&self, reports: &impl Reports) -> Option<Self> {
         let steps = self.progress(reports);
         let steps = steps.filter_map(|progress| Some((progress.partition, progress.step().ok()?)));
         let mut steps: BTreeMap<PartitionId, Assignment> = steps.collect();
@@ -138,7 +139,8 @@ impl Layout {
     }
 
     /// Summarises the reports for an operator.
-    pub(crate) fn status(&self, reports: &impl Reports) -> LayoutStatus {
+    #[doc(hidden)]
+    pub fn status(&self, reports: &impl Reports) -> LayoutStatus {
         let count = |stage| {
             self.partitions
                 .iter()

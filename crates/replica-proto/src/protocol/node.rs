@@ -230,7 +230,8 @@ impl<P: Policy> Node<P> {
     }
 
     /// Iterates over the keys whose changes [`take_batches`](Self::take_batches) would encode.
-    pub(crate) fn changed_unsaved_keys(&self) -> impl Iterator<Item = &bytes::Bytes> {
+    #[doc(hidden)]
+    pub fn changed_unsaved_keys(&self) -> impl Iterator<Item = &bytes::Bytes> {
         let partitions = self.partitions.values();
         partitions.flat_map(Partition::changed_unsaved_keys)
     }

@@ -172,7 +172,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Returns the time of the next timer that a client may be waiting for.
-    pub(crate) fn request_deadline(&self) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn request_deadline(&self) -> Option<u64> {
         match self.state() {
             State::Entering => self.switch.deadline_ms,
             _ => self.coordinator.next_due_ms(),
@@ -273,7 +274,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Forgets the requests in flight, whose clients the driver has told of a crash.
-    pub(crate) fn forget_requests(&mut self) {
+    #[doc(hidden)]
+    pub fn forget_requests(&mut self) {
         self.coordinator.abort_all(&mut self.cx);
         self.cx.take_outputs();
     }

@@ -133,7 +133,8 @@ impl<P: Policy> StandIn<P> {
     }
 
     /// Hands the hints of partitions whose replicas have changed to the new replicas.
-    pub(crate) fn follow(&mut self, layout: &Arc<Layout>) {
+    #[doc(hidden)]
+    pub fn follow(&mut self, layout: &Arc<Layout>) {
         let keys = self.hints.keys().cloned();
         let before: Vec<_> = keys.map(|key| (self.replicas_of(&key), key)).collect();
         self.layout = Some(Arc::clone(layout));

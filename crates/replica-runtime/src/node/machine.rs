@@ -6,7 +6,6 @@ use replica::api::RequestId;
 use replica::protocol::{MessageOf, NodeMessage, NodeOutput};
 use replica::storage::StorageError;
 use replica::{NodeId, Outcome, Policy, Request, RequestError};
-use replica_proto::internal::NodeInternals as _;
 use std::collections::HashSet;
 use std::iter::once;
 use std::sync::Arc;

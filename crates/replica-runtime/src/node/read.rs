@@ -6,7 +6,6 @@
 
 use replica::api::Floor;
 use replica::{Level, Policy};
-use replica_proto::internal::LocalReads as _;
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::pin::Pin;

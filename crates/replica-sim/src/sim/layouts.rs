@@ -24,7 +24,6 @@ use super::schedule::{Edit, Schedule, Step};
 use super::swarm::{Faults, draw, pick, request};
 use super::system::System;
 use replica_proto::api::NodeId;
-use replica_proto::internal::LayoutInternals as _;
 use replica_proto::layout::{Layout, Quorums};
 
 /// The most machines that run at once, and the highest node ID. Each machine costs time.

@@ -12,7 +12,6 @@ use std::fmt::Debug;
 pub use register::RegisterOracle;
 
 use replica_proto::api::{CausalValue, CausalWrite, Lww, MultiValue, Policy};
-use replica_proto::internal::PartitionInternals as _;
 use replica_proto::policies::expiring::{Clear, ExpiringValue};
 use replica_proto::policies::table::Table;
 use replica_proto::protocol::Partition;

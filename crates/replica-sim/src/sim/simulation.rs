@@ -27,7 +27,6 @@ use super::mints::Mints;
 use super::network::Network;
 use super::oracle::Simulated;
 use replica_proto::api::{Config, Lww, NodeId, Outcome, PartitionId, RequestError, RequestId};
-use replica_proto::internal::SimulatedNode as _;
 use replica_proto::protocol::{Counters, MessageOf, Node, Now, Partition, Start};
 use replica_proto::storage::MemoryStorage;
 

@@ -31,7 +31,6 @@ use std::time::Duration;
 use crate::driver::threading::{JoinHandle, Moment};
 use engine::Engine;
 use replica_proto::api::{Config, Lww, NodeId, Placement, Policy};
-use replica_proto::internal::LayoutInternals as _;
 use replica_proto::protocol::{Partition, State, Status};
 
 /// A cluster whose nodes all run in this process and keep their data in memory.

@@ -390,7 +390,8 @@ pub enum RequestError {
 
 impl RequestError {
     /// Returns whether nothing was changed, and the request may succeed at another replica.
-    pub(crate) const fn is_of_one_owner(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_of_one_owner(&self) -> bool {
         matches!(
             self,
             Self::NodeFailed(_)

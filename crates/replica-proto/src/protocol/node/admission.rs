@@ -65,13 +65,15 @@ impl<P: Policy> Node<P> {
 
     /// Lowers the bytes that may always be in flight, so that a small simulation fills its links.
     #[cfg(feature = "sim")]
-    pub(crate) fn set_least_room(&mut self, bytes: Option<usize>) {
+    #[doc(hidden)]
+    pub fn set_least_room(&mut self, bytes: Option<usize>) {
         self.links.set_least_room(bytes);
     }
 
     /// Iterates over the messages that wait for room.
     #[cfg(feature = "sim")]
-    pub(crate) fn held_messages(&self) -> impl Iterator<Item = &super::MessageOf<P>> {
+    #[doc(hidden)]
+    pub fn held_messages(&self) -> impl Iterator<Item = &super::MessageOf<P>> {
         self.links.held()
     }
 

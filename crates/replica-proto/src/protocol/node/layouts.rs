@@ -149,7 +149,8 @@ impl<P: Policy> Node<P> {
 
     /// Returns this node's replica of the layout key.
     #[cfg(feature = "sim")]
-    pub(crate) fn layout_partition(&self) -> Option<&Partition<impl Policy>> {
+    #[doc(hidden)]
+    pub fn layout_partition(&self) -> Option<&Partition<impl Policy>> {
         self.agent()?.partition()
     }
 

@@ -231,14 +231,16 @@ impl<P: Policy> Partition<P> {
 
     /// Returns how far this node's timestamps are ahead of its physical clock, in milliseconds.
     #[cfg(feature = "sim")]
-    pub(crate) fn lead_over_physical_ms(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn lead_over_physical_ms(&self) -> u64 {
         let own = self.cx.local.clock().unix_ms(self.cx.now);
         own.unwrap_or_default().saturating_sub(self.cx.now.unix_ms)
     }
 
     /// Returns whether this node keeps a fence or the history of a large value.
     #[cfg(feature = "sim")]
-    pub(crate) fn has_fences_or_histories(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_fences_or_histories(&self) -> bool {
         self.cx.fences.has_pending() || self.cx.local.has_histories()
     }
 

@@ -23,7 +23,8 @@ pub enum Committed {
 impl<P: Policy> Partition<P> {
     /// Returns how many replicas, including this one, must have the same state of `key` to complete
     /// a read at `level`. Returns `None` if the read has further steps, or would fail.
-    pub(crate) fn replicas_for_read(&self, key: &[u8], level: Level) -> Option<usize> {
+    #[doc(hidden)]
+    pub fn replicas_for_read(&self, key: &[u8], level: Level) -> Option<usize> {
         let config = &self.cx.config;
         if !self.counts_in_reads() || key.len() > config.max_key_bytes {
             return None;
@@ -41,13 +42,15 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Returns the other replicas.
-    pub(crate) fn peer_ids(&self) -> &[NodeId] {
+    #[doc(hidden)]
+    pub fn peer_ids(&self) -> &[NodeId] {
         self.cx.peers().ids()
     }
 
     /// Returns whether this replica would reply to a read of `coordinator`, and neither would learn
     /// of a new incarnation from that.
-    pub(crate) fn would_reply_to(&self, coordinator: &Self) -> bool {
+    #[doc(hidden)]
+    pub fn would_reply_to(&self, coordinator: &Self) -> bool {
         self.counts_in_reads()
             && self.epoch() == coordinator.epoch()
             && self.view() == coordinator.view()
@@ -55,7 +58,8 @@ impl<P: Policy> Partition<P> {
 
     /// Returns the outcome of a read at `level`, for which `replicas` replicas have the local state
     /// of `key`. Returns `None` if the key may have expired.
-    pub(crate) fn agreed_outcome(
+    #[doc(hidden)]
+    pub fn agreed_outcome(
         &self,
         key: &Bytes,
         level: Level,
@@ -75,7 +79,8 @@ impl<P: Policy> Partition<P> {
     ///
     /// Returns `None` and changes nothing unless the key has a last-writer-wins value without a
     /// deadline, and this replica has all that the session has seen of the partition.
-    pub(crate) fn read_in_session(
+    #[doc(hidden)]
+    pub fn read_in_session(
         &self,
         key: &[u8],
         session: &mut Session,

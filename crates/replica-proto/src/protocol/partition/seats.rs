@@ -34,7 +34,8 @@ impl<P: Policy> Partition<P> {
     /// Starts a replica without data, or returns `None` if the node has no seat.
     ///
     /// `is_new` says that the partition has never held data. The caller must have checked `config`.
-    pub(crate) fn take_seat(
+    #[doc(hidden)]
+    pub fn take_seat(
         config: Config,
         placing: Placing<'_>,
         is_new: bool,
@@ -92,7 +93,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Returns the layout version in which the replicas or quorums last changed.
-    pub(crate) fn epoch(&self) -> u32 {
+    #[doc(hidden)]
+    pub fn epoch(&self) -> u32 {
         self.cx.members.epoch()
     }
 
@@ -107,7 +109,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Returns whether this node is one of the replicas that count in quorums.
-    pub(crate) fn is_owner(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_owner(&self) -> bool {
         self.cx.members.has_role(Role::Owner)
     }
 
@@ -117,7 +120,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Returns whether this node is an owner that will serve as soon as it has entered the epoch.
-    pub(crate) fn awaits_entry(&self) -> bool {
+    #[doc(hidden)]
+    pub fn awaits_entry(&self) -> bool {
         self.lifecycle.tenure().awaits_entry && self.is_whole() && self.is_owner()
     }
 
@@ -127,7 +131,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Returns what the nodes that take the steps of a change need to know about this seat.
-    pub(crate) fn seat_report(&self) -> SeatReport {
+    #[doc(hidden)]
+    pub fn seat_report(&self) -> SeatReport {
         let members = &self.cx.members;
         let replica = self.replica();
         let state = match (self.state(), self.lifecycle.tenure().copy) {
@@ -158,7 +163,8 @@ impl<P: Policy> Partition<P> {
     /// Adopts the assignment in `placing`, unless the partition has a later one. Returns `false` if
     /// the node has lost its seat, and must [give it up](Self::give_up_seat).
     #[must_use]
-    pub(crate) fn follow(&mut self, placing: Placing<'_>, now: Now) -> bool {
+    #[doc(hidden)]
+    pub fn follow(&mut self, placing: Placing<'_>, now: Now) -> bool {
         self.cx.now = now;
         let members = &self.cx.members;
         let node = self.cx.config.node;
@@ -200,7 +206,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Fails the requests in flight, and returns their replies and the batch that removes all rows.
-    pub(crate) fn give_up_seat(mut self) -> Ready<P::Cell> {
+    #[doc(hidden)]
+    pub fn give_up_seat(mut self) -> Ready<P::Cell> {
         self.coordinator.abort_all(&mut self.cx);
         let mut outputs = self.cx.take_outputs();
         outputs.retain(|output| matches!(output, Output::Reply { .. }));
@@ -209,7 +216,8 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Processes a message that `from` sent in `epoch`. Messages count within one epoch only.
-    pub(crate) fn handle_message_in(
+    #[doc(hidden)]
+    pub fn handle_message_in(
         &mut self,
         epoch: u32,
         from: NodeId,
@@ -237,14 +245,16 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Lets a learner request its next chunk, and returns whether it did.
-    pub(crate) fn request_chunk(&mut self, now: Now) -> bool {
+    #[doc(hidden)]
+    pub fn request_chunk(&mut self, now: Now) -> bool {
         self.cx.now = now;
         let copying = self.lifecycle.copying_mut();
         copying.is_some_and(|copying| copying.request_chunk(&mut self.cx))
     }
 
     /// Returns the size of the chunks that a learner has received since the previous call.
-    pub(crate) fn take_copied_bytes(&mut self) -> Option<usize> {
+    #[doc(hidden)]
+    pub fn take_copied_bytes(&mut self) -> Option<usize> {
         self.lifecycle.copying_mut()?.take_received_bytes()
     }
 

@@ -17,7 +17,6 @@ use super::Player;
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
 use replica_proto::api::{NodeId, PartitionId, RequestId};
-use replica_proto::internal::{ChangeInternals as _, LayoutInternals as _, QuorumsInternals as _};
 use replica_proto::layout::{ApplyError, Plan, Quorums};
 use replica_proto::protocol::State;
 

@@ -6,7 +6,6 @@ use super::{Player, keys};
 use crate::sim::oracle::Simulated;
 use crate::sim::workload::{Kind, Operation, Task};
 use replica_proto::api::{Level, NodeId, RequestError};
-use replica_proto::internal::SimulatedPartition as _;
 
 /// The sync intervals within which a healthy cluster must converge after new writes. Most need one
 /// or two, but a node that syncs with one peer per interval can need more.

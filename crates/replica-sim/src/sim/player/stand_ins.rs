@@ -3,7 +3,6 @@
 use super::Player;
 use crate::sim::oracle::Simulated;
 use replica_proto::api::NodeId;
-use replica_proto::internal::SimulatedNode as _;
 use replica_proto::protocol::{Node, Partition};
 
 impl<P: Simulated> Player<P> {

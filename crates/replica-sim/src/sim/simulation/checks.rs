@@ -10,7 +10,6 @@ use super::{Round, Simulation, held_by};
 use crate::sim::network::Network;
 use crate::sim::oracle::{Oracle as _, Simulated, check_pair};
 use replica_proto::api::{NodeId, PartitionId};
-use replica_proto::internal::SimulatedNode as _;
 use replica_proto::protocol::{Message, Node, NodeOutput, Partition, State};
 
 /// All of a partition that is compared with the oracle and with other owners. No snapshot of its map: that would keep it from

@@ -8,7 +8,6 @@ use super::machine::SimNode;
 use crate::sim::oracle::Simulated;
 use crate::sim::report::LayoutChanges;
 use replica_proto::api::{Config, NodeId, PartitionId, RequestError, RequestId};
-use replica_proto::internal::{LayoutInternals as _, SimulatedNode as _};
 use replica_proto::layout::{ApplyError, Layout, Plan, Stage};
 use replica_proto::protocol::{Start, State};
 

@@ -11,7 +11,6 @@ use super::{Disk, START_UNIX_MS, Simulation, counters_of};
 use crate::sim::oracle::Simulated;
 use crate::storage::CommitFault;
 use replica_proto::api::{NodeId, PartitionId, RequestError, RequestId};
-use replica_proto::internal::{ConfigInternals as _, LayoutInternals as _, SimulatedNode as _};
 use replica_proto::layout::Layout;
 use replica_proto::protocol::{Counters, Node, NodeReady, Now, Start};
 use replica_proto::storage::{MemoryStorage, Storage, StorageError, Table, WriteBatch};

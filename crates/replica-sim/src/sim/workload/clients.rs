@@ -14,7 +14,6 @@ use crate::sim::simulation::Simulation;
 use replica_proto::api::{
     ClockKind, Command, Guarantees, Level, NodeId, Outcome, Policy, Request, RequestError, Session,
 };
-use replica_proto::internal::SimulatedPartition as _;
 
 /// The number of sessions that are open at a time.
 const SESSIONS: usize = 3;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use replica_proto::api::{Level, Outcome, Session};
-use replica_proto::internal::{Committed, LocalReads as _};
+use replica_proto::internal::Committed;
 use replica_proto::protocol::Partition;
 
 /// Reads `key` at `partition` in both ways, with copies of `session`. Returns whether the shortcut

@@ -13,7 +13,6 @@ use super::engine::{Engine, Work};
 use super::shard::{Delivery, Shard, lock};
 use crate::driver::threading::{Builder, Condvar, JoinHandle, Moment, Mutex};
 use replica_proto::api::{Config, NodeId, PartitionId, Policy};
-use replica_proto::internal::PartitionInternals as _;
 use replica_proto::protocol::Partition;
 
 /// No further message is queued while this many bytes wait. It is lost, as on a network.

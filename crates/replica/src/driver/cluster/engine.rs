@@ -16,9 +16,7 @@ use crate::driver::threading::{AtomicBool, AtomicU64, Moment, Mutex, Ordering, R
 use replica_proto::api::{
     Config, MAX_NODES, NodeId, PartitionId, Placement, Policy, RequestError, RequestId,
 };
-use replica_proto::internal::{
-    ConfigInternals as _, PartitionInternals as _, is_bulk, is_for_stand_in,
-};
+use replica_proto::internal::{is_bulk, is_for_stand_in};
 use replica_proto::layout::Layout;
 use replica_proto::protocol::{Now, Output, Partition};
 

@@ -14,7 +14,7 @@ use replica_proto::api::{
     Command, Level, Lww, NodeId, Outcome, PartitionId, Policy, Request, RequestError, Session,
     StoredCell, Token,
 };
-use replica_proto::internal::{Committed, LocalReads as _};
+use replica_proto::internal::Committed;
 use replica_proto::protocol::{Explanation, Partition};
 
 /// A client handle to one node of a [`Cluster`](super::Cluster).

@@ -15,8 +15,7 @@ use super::{Cluster, WaitTimeout};
 use crate::driver::threading::Ordering;
 use replica_proto::api::{NodeId, PartitionId, Policy};
 use replica_proto::internal::{
-    Assignment, ChangeInternals as _, Known, LayoutInternals as _, PartitionInternals as _,
-    Reports, Seat, SeatReport, SeatReports, SeatState, StandInInternals as _,
+    Assignment, Known, Reports, Seat, SeatReport, SeatReports, SeatState,
 };
 use replica_proto::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, PlanError, Stage};
 use replica_proto::protocol::{Partition, State};

@@ -8,7 +8,6 @@ use crdt::causal::live_digest;
 use super::engine::Engine;
 use super::shard::Shard;
 use replica_proto::api::{Level, Policy};
-use replica_proto::internal::LocalReads as _;
 use replica_proto::protocol::Partition;
 
 impl<P: Policy> Engine<P> {

@@ -10,7 +10,6 @@ use crate::driver::threading::Moment;
 use replica_proto::api::{
     Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId,
 };
-use replica_proto::internal::{ErrorInternals as _, LocalReads as _};
 
 impl<P: Policy> Engine<P> {
     /// Runs a request at `node`, or at a replica of the key if `node` is none, and waits for the

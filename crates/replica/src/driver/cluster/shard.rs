@@ -11,7 +11,6 @@ use crate::driver::threading::{
     Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop, tries,
 };
 use replica_proto::api::{Config, NodeId, PartitionId, Policy, RequestError};
-use replica_proto::internal::PartitionInternals as _;
 use replica_proto::protocol::{Envelope, Message, Partition, State, StoreListing};
 
 /// The attempts to take a busy lock before a message goes into the inbox. They take about as long

@@ -10,7 +10,7 @@ use super::machine::Machine;
 use super::shard::{Shard, ShardState, lock};
 use super::subscription::Queue;
 use replica_proto::api::{NodeId, Policy};
-use replica_proto::internal::{CopyPace, Known, LayoutInternals as _, QuorumsInternals as _};
+use replica_proto::internal::{CopyPace, Known};
 use replica_proto::protocol::{Now, Partition, State};
 
 /// The state that changes with the layout and with the nodes that are up.

@@ -9,7 +9,7 @@ use crate::sim::Feature;
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
 use replica_proto::api::{NodeId, PartitionId, RequestError};
-use replica_proto::internal::{ChangeInternals as _, LayoutInternals as _, position_of};
+use replica_proto::internal::position_of;
 use replica_proto::layout::{ApplyError, COPY_BYTES_PER_SECOND, Layout};
 use replica_proto::protocol::{Partition, State};
 use replica_proto::storage::{Storage as _, Table};
