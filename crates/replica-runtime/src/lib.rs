@@ -49,12 +49,13 @@
 //! | Monitor a node | [`Node::status`], and [`tracing`] events |
 //! | Start a cluster in a test | [`testing::Cluster`] |
 //! | Use another network or storage | [`net::Transport`], [`replica::Storage`] |
-//! | Build a server with its own wire format | [`host`] |
 
+#[doc(hidden)]
 pub mod cluster;
 pub mod disk;
 #[cfg(feature = "documents")]
 mod documents;
+#[doc(hidden)]
 pub mod host;
 #[cfg(test)]
 mod layout_tests;
@@ -74,7 +75,14 @@ pub use replica::policies::expiring::Ttl;
 pub use replica::{Bytes, Level, NodeId, RequestError, Session, SubscriptionError};
 pub use {crdt, replica};
 
-pub use host::NodeState;
+#[doc(inline)]
+pub use self::{
+    cluster::{
+        ClusterId, ConflictPolicy, Invitation, JoinError, StoreTerms, TermsDifference, WireMismatch,
+    },
+    host::{BeginError, LayoutError, NodeState},
+    net::tcp::TransportError,
+};
 pub use node::{
     Builder, Call, Error, IdempotencyKey, Member, MemberEvent, MemberEvents, Mismatch, Node,
     PeerStatus, Raw, SnapshotError, StartError, Status, Subscription, SyncStatus, Value,
@@ -82,8 +90,6 @@ pub use node::{
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Scan, Siblings, SortKey, Table, Versions,
 };
-#[doc(hidden)]
-pub use {cluster::JoinError, host::LayoutError};
 #[cfg(feature = "documents")]
 pub use {
     crdt::document::cluster::SyncError,

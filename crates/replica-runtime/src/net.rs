@@ -1,7 +1,7 @@
 //! Messages between nodes.
 //!
 //! A node sends frames through a [`Transport`], and the transport passes the frames that it receives
-//! to a [`Handler`]. The default transport is [`tcp`], optionally with mutual [`tls`].
+//! to a [`Handler`]. The default transport is TCP, optionally with mutual [`tls`].
 
 #[cfg(feature = "certificates")]
 pub mod certificates;
@@ -9,6 +9,7 @@ pub mod certificates;
 pub mod descriptors;
 mod frame;
 mod listening;
+#[doc(hidden)]
 pub mod tcp;
 pub mod tls;
 
@@ -18,6 +19,7 @@ use std::pin::Pin;
 
 use crate::cluster::{ClusterId, Invitation, JoinError};
 pub use frame::{Frame, LEAST_PIECE_BYTES};
+#[doc(hidden)]
 pub use listening::listen;
 
 /// A boxed future that can move between threads.
@@ -86,7 +88,7 @@ pub trait Handler: Send + Sync + 'static {
     /// Processes a frame from the peer `from`.
     ///
     /// Over TCP, small frames share a receive buffer, and a slice of a frame keeps that buffer in
-    /// memory. Only a frame of at least [`OWN_BUFFER_BYTES`](tcp::OWN_BUFFER_BYTES) has its own buffer.
+    /// memory. Only a frame of at least 64 KiB has its own buffer.
     fn message(&self, from: NodeId, frame: Bytes);
 
     /// Reports that messages have started or stopped flowing in both directions between this node and
@@ -119,11 +121,7 @@ pub trait Handler: Send + Sync + 'static {
     }
 
     /// Reports which cluster the peer `from` belongs to, if this node was started without a cluster
-    /// ID ([`TransportOptions::cluster`](tcp::TransportOptions::cluster)). The default does
-    /// nothing.
-    ///
-    /// It may be called more than once. A node that joins the cluster stores the ID and then calls
-    /// [`set_cluster`](tcp::TcpTransport::set_cluster).
+    /// ID. It may be called more than once. The default does nothing.
     fn cluster(&self, from: NodeId, cluster: ClusterId) {
         let _ = (from, cluster);
     }
@@ -134,7 +132,7 @@ pub trait Handler: Send + Sync + 'static {
         let _ = (from, cluster);
     }
 
-    /// Returns an invitation for `node`, which has asked to [join](tcp::join) this node's cluster.
+    /// Returns an invitation for `node`, which has asked to join this node's cluster.
     /// If `node` already has data, `cluster` is the cluster that its data belongs to.
     ///
     /// # Errors

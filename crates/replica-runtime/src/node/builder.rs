@@ -268,9 +268,9 @@ impl Builder {
     /// writes up to the tombstone's timestamp, on any key. Choose an `age` above the longest delay
     /// of a write plus the clock skew. That delay includes the time that a stand-in takes to hand
     /// its hints to a reachable replica. The purge pauses while any member is unreachable, and then
-    /// for `age` or a minute, whichever is shorter. In a
-    /// [large cluster](crate::net::tcp#large-clusters), also allow for the seconds that a node
-    /// takes to notice an unreachable member.
+    /// for `age` or a minute, whichever is shorter. In a cluster of more than nine nodes, idle
+    /// links send fewer heartbeats, so also allow for the seconds that a node takes to notice an
+    /// unreachable member.
     ///
     /// A tombstone with a node's own timestamp counts as old only once the key's other replicas
     /// agree. With at least two replicas, one clock that is far ahead therefore cannot make a node
