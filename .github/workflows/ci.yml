@@ -21,14 +21,14 @@ jobs:
     timeout-minutes: ${{ github.event_name == 'workflow_dispatch' && 360 || 90 }}
     # The scripts install their tools only as root on Debian.
     container:
-      # The version is fixed because the lints and rustdoc's JSON format change with it.
+      # The version is fixed because the lints change with it.
       image: rust:1.95-trixie
       # The fault tests create network namespaces and mount file systems.
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5
         with:
-          # The upgrade tests build earlier releases.
+          # The upgrade tests build the latest release.
           fetch-depth: 0
           persist-credentials: false
       # The checkout belongs to the runner's user, so git would refuse it as root.
