@@ -100,7 +100,7 @@ fn coordinators_do_not_wait_for_each_others_abandoned_ballots() {
 
 #[test]
 fn oracle_learns_the_key_of_an_event_that_was_trimmed_at_once() {
-    let report = run(Feature::Deltas, 373);
+    let report = run(Feature::Deltas, 363);
     assert!(report.counters.truncated_answers > 0, "{report}");
     assert!(report.counters.deltas_sent > 0, "{report}");
 }

@@ -183,7 +183,7 @@ fn chosen_seeds_of_the_causal_store_pass_and_keep_their_traces() {
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn chosen_seeds_of_the_sibling_store_pass_and_keep_their_traces() {
-    run_fixed(System::Siblings, 150..270);
+    run_fixed(System::Siblings, 130..270);
 }
 
 #[test]

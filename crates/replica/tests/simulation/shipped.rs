@@ -97,7 +97,7 @@ fn named_write_may_stay_unknown_if_a_clock_refuses_its_forwarded_retries() {
         system: System::Causal,
         ..Campaign::default()
     };
-    let (report, _) = record_shipped(1945, &campaign);
+    let (report, _) = record_shipped(3153, &campaign);
     assert!(
         report.counters.times_ahead > 0 && report.named.undecided > 0,
         "{report}"
