@@ -102,7 +102,9 @@ mod stable;
 pub(crate) mod unknown;
 pub(crate) mod value_index;
 pub(crate) mod version_vector;
+mod watermark;
 
+pub use crate::clock::horizon::Horizon;
 pub use cell::Cell;
 pub use clear::{Clear, remove_observed};
 pub use context::{CausalContext, DotRange};
@@ -124,6 +126,7 @@ pub use replica::{CausalReplica, IdentityReused, ObjectId};
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
 pub use unknown::Unknown;
 pub use version_vector::VersionVector;
+pub use watermark::{HeldBack, OwnerView, Promise, Promises};
 pub(crate) use {dot::CounterOverflow, merge_report::Change, path::Paths, path::Segment};
 // `forward_store!` names these types when it expands in another crate.
 #[doc(hidden)]

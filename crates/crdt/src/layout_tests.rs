@@ -10,7 +10,7 @@ fn modules_import_only_from_lower_modules() {
         &["codec", "memory_use", "collections"],
         // The parts of the data types.
         &["lattice", "clock", "causal", "delta", "traits", "float"],
-        // The data types. `LwwReplica` uses the `Promises` of `store`.
+        // The data types.
         &["counter", "flag", "register", "store"],
         &["map", "set", "documents/sequence", "documents/json"],
         // Tools for all data types.

@@ -30,10 +30,9 @@ mod listing;
 mod lww_cell;
 mod map_replica;
 mod memory_use;
-mod stability;
 
 pub use crate::causal::{Cell, merge_report::Change};
-pub use crate::clock::horizon::Horizon;
+pub use crate::causal::{HeldBack, Horizon, OwnerView, Promise, Promises};
 pub use crate::register::MvCell;
 pub use causal_map::CausalMap;
 pub use change::Joined;
@@ -46,4 +45,3 @@ pub use knowledge::{Knowledge, Known};
 pub use listing::{Claim, IntervalListing, KeyListing, Listing};
 pub use lww_cell::{LwwCell, LwwEntry};
 pub use map_replica::{Budget, Delta, MapReplica, TransferChunk, Truncated, Written};
-pub use stability::{HeldBack, OwnerView, Promise, Promises};

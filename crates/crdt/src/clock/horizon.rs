@@ -1,4 +1,4 @@
-//! The time up to which tombstones may be purged. The module `store` computes and exports it.
+//! The time up to which tombstones may be purged. The module `causal` computes and exports it.
 
 use crate::clock::Timestamp;
 
@@ -15,7 +15,7 @@ use crate::clock::Timestamp;
 /// [`Stable`](crate::Stable), which is valid for one state only. Do not use a horizon for maps of
 /// another replica set; the type cannot detect that mistake.
 ///
-/// [`Promises::horizon`]: crate::store::Promises::horizon
+/// [`Promises::horizon`]: crate::causal::Promises::horizon
 #[doc(alias("watermark", "GC watermark"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use = "tombstones stay until they are purged with the horizon"]

@@ -11,7 +11,6 @@ use crate::store::closed::Closed;
 use crate::store::cut::{Cut, Interval};
 use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;
-use crate::store::stability::{OwnerView, Promise, Promises};
 
 impl<V: Display> Display for LwwCell<V> {
     /// Formats the cell as `tea@5` for a value, `deleted@5` for a tombstone, or `absent` if it is
@@ -102,42 +101,10 @@ impl<K: Ord + Display, C: Cell + Display> Display for Listing<K, C> {
     }
 }
 
-impl Display for OwnerView {
-    /// Formats the incarnations at each position with the current one last, for example
-    /// `{0: 1 < 11, 1: 5}`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        let mut before = None;
-        for (position, replica) in self.incarnations() {
-            match before {
-                Some(same) if same == position => write!(f, " < {replica}")?,
-                Some(_) => write!(f, ", {position}: {replica}")?,
-                None => write!(f, "{position}: {replica}")?,
-            }
-            before = Some(position);
-        }
-        f.write_str("}")
-    }
-}
-
-impl Display for Promise {
-    /// Formats the promise as, for example, `above @300 after 2`: all events after the second have
-    /// timestamps above 300.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "above {} after {}", self.time, self.counter)
-    }
-}
-
-impl Display for Promises {
-    /// Formats each replica ID with its promise, for example `{11: above @300 after 2}`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        text::map(f, self.iter())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::causal::{OwnerView, Promise, Promises};
     use crate::{Budget, IdentityReused, LwwEntry, MapReplica, MvCell, ReplicaId, Timestamp};
 
     #[test]

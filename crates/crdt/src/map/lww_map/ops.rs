@@ -210,7 +210,7 @@ where
     /// ```
     /// use crdt::causal::{CausalContext, Dot};
     /// use crdt::map::LwwMap;
-    /// use crdt::store::{OwnerView, Promise, Promises};
+    /// use crdt::causal::{OwnerView, Promise, Promises};
     /// use crdt::{Lattice, ReplicaId, Timestamp};
     ///
     /// let here = ReplicaId(1);

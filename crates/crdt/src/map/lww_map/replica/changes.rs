@@ -8,10 +8,10 @@ use core::fmt::{self, Debug};
 
 use super::progress::{Form, Progress};
 use super::{LwwReplica, LwwReplicaError, Phase};
+use crate::causal::{OwnerView, Promises};
 use crate::clock::Timestamp;
 use crate::map::LwwMap;
 use crate::register::lww_order::LwwWrite;
-use crate::store::{OwnerView, Promises};
 
 /// One record of an [`LwwReplica`]'s log, from [`take_changes`](LwwReplica::take_changes). The
 /// feature `serde` makes it serialisable.

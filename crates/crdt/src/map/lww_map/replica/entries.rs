@@ -8,10 +8,10 @@ use super::checksum::{PairSum, sequential};
 use super::index::Index;
 use super::progress::{Form, covers_write};
 use crate::causal::MergeReport;
+use crate::causal::Promises;
 use crate::clock::Timestamp;
 use crate::map::LwwMap;
 use crate::register::lww_order::LwwWrite;
-use crate::store::Promises;
 
 #[derive(Clone)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]

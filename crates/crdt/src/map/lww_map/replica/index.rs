@@ -6,10 +6,10 @@ use core::ops::Bound::{Excluded, Unbounded};
 
 use super::checksum::{Neighbours, PairSum};
 use super::progress::promised_time;
+use crate::causal::Promises;
 use crate::clock::{HybridClock, Timestamp};
 use crate::collections::sorted_map::SortedMap;
 use crate::register::lww_order::LwwWrite;
-use crate::store::Promises;
 
 #[derive(Clone)]
 pub(super) struct Index<K> {

@@ -5,10 +5,10 @@ use core::fmt::Debug;
 use super::progress::{Progress, continues, counts, covers_write};
 use super::{LwwReplica, LwwReplicaError, Phase};
 use crate::causal::MergeReport;
+use crate::causal::Promises;
 use crate::clock::HybridClock;
 use crate::lattice::Lattice as _;
 use crate::map::LwwMap;
-use crate::store::Promises;
 
 /// A message from one [`LwwReplica`] to another. The feature `serde` makes it serialisable.
 #[derive(Debug, Clone, PartialEq, Eq)]

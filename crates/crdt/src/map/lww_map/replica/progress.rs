@@ -14,9 +14,9 @@ mod wire;
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::causal::{CausalContext, ReplicaId, VersionVector};
+use crate::causal::{Horizon, OwnerView, Promise, Promises};
 use crate::clock::{HybridClock, Timestamp};
 use crate::lattice::Lattice as _;
-use crate::store::{Horizon, OwnerView, Promise, Promises};
 
 /// Which checksum a member sends, and whose messages it accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,10 +11,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Form, Progress};
 use crate::causal::ReplicaId;
+use crate::causal::{OwnerView, Promises};
 use crate::clock::HybridClock;
 use crate::codec::InvalidBytes;
 use crate::codec::wire::{Number, ascending_map};
-use crate::store::{OwnerView, Promises};
 
 /// The position that marks any form but the released one.
 const UPGRADED: u32 = HybridClock::MAX_SLOT as u32 + 1;

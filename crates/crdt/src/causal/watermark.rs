@@ -2,10 +2,12 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::fmt::{self, Display};
 
 use crate::causal::{CausalContext, ReplicaId};
 use crate::clock::Timestamp;
 use crate::clock::horizon::Horizon;
+use crate::collections::text;
 use crate::lattice::{Difference, Lattice};
 
 /// A membership view: the incarnations that have occupied each position in a replica set. A
@@ -28,7 +30,7 @@ use crate::lattice::{Difference, Lattice};
 /// **Cost.** The view stores one replica ID per position, plus one per data loss.
 ///
 /// ```
-/// use crdt::store::OwnerView;
+/// use crdt::causal::OwnerView;
 /// use crdt::{Lattice, ReplicaId};
 ///
 /// let mut here = OwnerView::default();
@@ -185,7 +187,7 @@ pub struct Promise {
 ///
 /// ```
 /// use crdt::causal::{CausalContext, Dot};
-/// use crdt::store::{OwnerView, Promise, Promises};
+/// use crdt::causal::{OwnerView, Promise, Promises};
 /// use crdt::{Lattice, ReplicaId, Timestamp};
 ///
 /// let me = ReplicaId(1);
@@ -352,6 +354,39 @@ impl PartialOrd for Promises {
     fn partial_cmp(&self, other: &Self) -> Option<core::cmp::Ordering> {
         let includes = |a: &Self, b: &Self| b.iter().all(|(r, p)| a.of(r).is_some_and(|q| q >= p));
         crate::lattice::order_of_inclusion(includes(other, self), includes(self, other))
+    }
+}
+
+impl Display for OwnerView {
+    /// Formats the incarnations at each position with the current one last, for example
+    /// `{0: 1 < 11, 1: 5}`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("{")?;
+        let mut before = None;
+        for (position, replica) in self.incarnations() {
+            match before {
+                Some(same) if same == position => write!(f, " < {replica}")?,
+                Some(_) => write!(f, ", {position}: {replica}")?,
+                None => write!(f, "{position}: {replica}")?,
+            }
+            before = Some(position);
+        }
+        f.write_str("}")
+    }
+}
+
+impl Display for Promise {
+    /// Formats the promise as, for example, `above @300 after 2`: all events after the second have
+    /// timestamps above 300.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "above {} after {}", self.time, self.counter)
+    }
+}
+
+impl Display for Promises {
+    /// Formats each replica ID with its promise, for example `{11: above @300 after 2}`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        text::map(f, self.iter())
     }
 }
 
