@@ -3,8 +3,7 @@
 //! The crate root re-exports each module, and all code names them from there.
 
 #[cfg(feature = "derive")]
-#[doc(hidden)]
-pub mod derived;
+pub(crate) mod derived;
 #[cfg(feature = "cluster")]
 pub(crate) mod device;
 #[cfg(feature = "json")]

@@ -25,7 +25,7 @@ fn modules_import_only_from_lower_modules() {
             "documents/doc",
             "laws",
         ],
-        &["documents/merged", "documents/derived"],
+        &["documents/merged", "derived"],
     ];
     layers::assert_layers("", &layers.concat());
 }

@@ -160,6 +160,10 @@ mod collections;
 mod compat;
 pub mod counter;
 pub mod delta;
+#[cfg(feature = "derive")]
+#[doc(hidden)]
+#[macro_use]
+pub mod derived;
 mod documents;
 pub mod encoding;
 pub mod flag;
@@ -176,9 +180,6 @@ pub mod set;
 pub mod store;
 mod traits;
 
-#[cfg(feature = "derive")]
-#[doc(hidden)]
-pub use documents::derived;
 #[cfg(feature = "cluster")]
 use documents::device;
 #[cfg(feature = "json")]

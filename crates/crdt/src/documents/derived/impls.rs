@@ -10,26 +10,16 @@
 //! - `fields`: the index, stored name, `Field` and type of each field, by stored name.
 
 /// Implements the standard traits, `DotStore`, `Cell` and `Crdt`.
-///
-/// The form `each [generics] [Type where bounds] impl Trait { .. } ..` gives several
-/// implementations one header. The other macros use it too.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __impl_store {
-    (each $generics:tt $this:tt $(impl $Trait:path { $($items:tt)* })*) => {
-        $($crate::derived::impl_store!(one $generics $this $Trait { $($items)* });)*
-    };
-    (one [$($generics:tt)*] [$($this:tt)*] $Trait:path { $($items:tt)* }) => {
-        #[automatically_derived]
-        impl<$($generics)*> $Trait for $($this)* { $($items)* }
-    };
     ([$($generics:tt)*] $Self:ty, [$($bounds:tt)*] $name:literal) => {
         const _: () = {
             use $crate::causal as __causal;
             use $crate::derived::store as __store;
 
-            $crate::derived::impl_store! {
-                each [$($generics)*] [$Self where $($bounds)*]
+            $crate::derived::impl_each! {
+                [$($generics)*] [$Self where $($bounds)*]
 
                 impl ::core::clone::Clone {
                     fn clone(&self) -> Self {
@@ -229,8 +219,8 @@ macro_rules! __impl_serde {
                 ),*];
             }
 
-            $crate::derived::impl_store! {
-                each [$($generics)*] [
+            $crate::derived::impl_each! {
+                [$($generics)*] [
                     $Self where $($bounds)*
                     $(for<'__a> $store: __wire::Serialize,)*
                     $(for<'__a> $key: __wire::Serialize,)*
@@ -259,8 +249,8 @@ macro_rules! __impl_serde {
                 }
             }
 
-            $crate::derived::impl_store! {
-                each ['__de, $($generics)*] [
+            $crate::derived::impl_each! {
+                ['__de, $($generics)*] [
                     $Self where $($bounds)*
                     $(for<'__a> $store: $crate::causal::Crdt + $Deserialize,)*
                     $($key: $Deserialize,)*
@@ -375,8 +365,8 @@ macro_rules! __impl_view {
         const _: () = {
             use $crate::derived::view as __view;
 
-            $crate::derived::impl_store! {
-                each [$($generics)*] [
+            $crate::derived::impl_each! {
+                [$($generics)*] [
                     $Self where $($bounds)*
                     $(for<'__a> $store: $crate::view::View,)*
                     $(for<'__a> $key: __view::Key,)*
@@ -465,4 +455,4 @@ macro_rules! __impl_view {
     ($($ignored:tt)*) => {};
 }
 
-pub use {__impl_store as impl_store, __impl_view as impl_view};
+pub use __impl_view as impl_view;

@@ -24,8 +24,8 @@ macro_rules! __impl_value {
             }
         }
 
-        $crate::derived::impl_store! {
-            each [$($generics)*] [$($this)*]
+        $crate::derived::impl_each! {
+            [$($generics)*] [$($this)*]
 
             impl ::core::fmt::Debug {
                 fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
