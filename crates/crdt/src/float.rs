@@ -1,13 +1,11 @@
 //! A float that can be a value, key or element.
 
-use alloc::string::String;
 use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
 use crate::lattice::shared::extremes_from;
 use crate::lattice::{Max, Min};
-use crate::traits::{Choices, Sample};
 
 /// An `f64` that implements `Eq`, `Ord` and `Hash`, so that it can be a value, key or element.
 ///
@@ -86,19 +84,6 @@ impl fmt::Display for Float {
     /// Formats the value as `f64` does.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.0, f)
-    }
-}
-
-impl Sample for Float {
-    fn sample(choices: &mut Choices) -> Self {
-        Self([-0.0, 0.0, 1.5, f64::NAN][choices.pick(4)])
-    }
-
-    fn literal(value: &Self) -> Option<String> {
-        if value.0.is_nan() {
-            return Some("crdt::Float(f64::NAN)".into());
-        }
-        Some(alloc::format!("crdt::Float({:?})", value.0))
     }
 }
 

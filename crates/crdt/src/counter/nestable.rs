@@ -9,7 +9,6 @@ use core::fmt;
 
 use crate::causal::contents::debug_with_contents;
 use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
-use crate::traits::{Choices, Generate, Sample as _};
 
 /// A counter for a field of a struct, a value of a map or an item of a list. Its size does not
 /// depend on the number of increments.
@@ -190,15 +189,6 @@ impl Cell for Counter {
 impl Clear for Counter {}
 
 impl Crdt for Counter {}
-
-impl Generate for Counter {
-    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
-        match choices.pick(4) {
-            0 => edit.reset(),
-            _ => edit.add(i64::sample(choices)),
-        }
-    }
-}
 
 impl fmt::Display for Counter {
     /// Formats the counter's value as a plain number.

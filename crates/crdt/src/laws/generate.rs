@@ -1,16 +1,20 @@
 //! Checks the laws for a composed type, with operations that its parts generate.
 
-use core::fmt::Debug;
+use alloc::format;
+use alloc::string::String;
+use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
 use super::shrink::shrinking;
 use super::{Choice, Choices, Generate, History};
 use super::{LawViolation, Sample, Script, Subject, check_script};
 use crate::causal::{Causal, CausalReplica, DotFun, DotSet, Edit, ObjectId, ReplicaId};
-use crate::counter::ResettableCounter;
+use crate::clock::Timestamp;
+use crate::counter::{Counter, ResettableCounter};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
-use crate::map::DotMap;
-use crate::register::{MvCell, Siblings};
+use crate::float::Float;
+use crate::map::{DotMap, Optional, RecordMap};
+use crate::register::{MvCell, Register, Siblings};
 use crate::set::{AddWinsSet, RemoveWinsSet};
 
 /// Checks the lattice, delta and convergence laws for `T` on 64 fixed [`Script`]s (sequences of
@@ -84,6 +88,19 @@ pub(super) fn change<T: Generate>(edit: &mut Edit<'_, T>, choice: Choice) {
     // Some changes have several operations, because later ones must also update the delta.
     let operations = [1, 1, 2, 3][choices.pick(4)];
     (0..operations).for_each(|_| T::generate(edit, &mut choices));
+}
+
+impl Sample for Float {
+    fn sample(choices: &mut Choices) -> Self {
+        Self([-0.0, 0.0, 1.5, f64::NAN][choices.pick(4)])
+    }
+
+    fn literal(value: &Self) -> Option<String> {
+        if value.0.is_nan() {
+            return Some("crdt::Float(f64::NAN)".into());
+        }
+        Some(format!("crdt::Float({:?})", value.0))
+    }
 }
 
 impl Generate for DotSet {
@@ -192,5 +209,41 @@ impl<A: Generate, B: Generate> Generate for (A, B) {
             0 => A::generate(&mut edit.first(), choices),
             _ => B::generate(&mut edit.second(), choices),
         }
+    }
+}
+
+impl<T: Sample + Clone + Ord + Debug + Hash> Generate for Register<T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(5) {
+            0 => edit.clear(),
+            1 => edit.set_at(Timestamp(u64::sample(choices)), T::sample(choices)),
+            _ => edit.set(T::sample(choices)),
+        }
+    }
+}
+
+impl Generate for Counter {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.reset(),
+            _ => edit.add(i64::sample(choices)),
+        }
+    }
+}
+
+impl<T: Generate> Generate for Optional<T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(6) {
+            0 => edit.remove(),
+            1 => edit.update(|_| ()),
+            _ => edit.update(|value| T::generate(value, choices)),
+        }
+    }
+}
+
+impl<K: Sample + Ord + Clone + Debug + Display + Hash, T: Generate> Generate for RecordMap<K, T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        let key = K::sample(choices);
+        (edit.entries()).update(key, |entry| Optional::generate(entry, choices));
     }
 }

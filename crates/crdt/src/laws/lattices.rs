@@ -2,19 +2,16 @@
 
 use alloc::vec::Vec;
 use core::fmt::Debug;
-use core::hash::Hash;
 
 use super::{Choices, Generate, Sample};
-use crate::causal::{Causal, CausalContext, CausalReplica, Cell, Digest, Dot, ObjectId};
-use crate::causal::{ReplicaId, Report, Stability, VersionVector};
+use crate::causal::{Causal, CausalContext, CausalReplica, Digest, Dot, ObjectId};
+use crate::causal::{OwnerView, Promise, Promises, ReplicaId, Report, Stability, VersionVector};
 use crate::clock::Timestamp;
 use crate::counter::{GCounter, PnCounter};
 use crate::lattice::{Lattice, LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use crate::map::LwwMap;
 use crate::register::{LwwRegister, MvRegister};
 use crate::set::{LwwSet, TwoPhaseSet};
-use crate::store::{CausalMap, Closed, Knowledge, LwwCell, MapReplica};
-use crate::store::{OwnerView, Promise, Promises};
 
 const OBJECT: ObjectId = ObjectId(1);
 
@@ -60,12 +57,12 @@ lattices! {
         it.join(&Self::new(live.clone(), live.joined(&removed)));
     [;] Stability, |it, (member, digest): (ReplicaId, Digest)|
         (it.join(&Self::new(OBJECT, [member])), it.report(&Report::new(OBJECT, member, digest)));
-    [;] Closed, |it, (writer, left): (ReplicaId, CausalContext)| it.record(writer, &left);
-    [K;] Knowledge<K>, |it, dot: Dot| it.insert(dot);
     [;] OwnerView, |it, (position, replica): (u32, ReplicaId)| it.record(position, replica);
     [;] Promises, |it, (replica, time, counter): (ReplicaId, Timestamp, u64)|
         it.record(replica, Promise { time, counter });
 }
+
+mod store;
 
 #[cfg(feature = "im")]
 lattices! {
@@ -93,35 +90,5 @@ impl<S: Generate> Sample for Causal<S> {
             let _delta = replica.change(|edit| S::generate(edit, &mut choices));
         }
         replica.state().clone()
-    }
-}
-
-impl<K: Sample + Ord + Clone + Debug + Hash, C: Cell + Generate> Sample for CausalMap<K, C> {
-    fn sample(choices: &mut Choices) -> Self {
-        let (writer, changes) = first_changes(choices);
-        let mut replica = MapReplica::<K, C>::new(writer);
-        for mut choices in changes {
-            let _written = replica.edit(K::sample(&mut choices), None, |edit| {
-                C::generate(edit, &mut choices);
-                true
-            });
-        }
-        replica.map().clone()
-    }
-}
-
-impl<K, V> Sample for CausalMap<K, LwwCell<V>>
-where
-    K: Sample + Ord + Clone + Debug + Hash,
-    V: Sample + Ord + Clone + Debug + Hash,
-{
-    fn sample(choices: &mut Choices) -> Self {
-        let (writer, changes) = first_changes(choices);
-        let mut replica = MapReplica::<K, LwwCell<V>>::new(writer);
-        for mut choices in changes {
-            let (key, time, value) = Sample::sample(&mut choices);
-            let _written = replica.edit(key, None, |edit| edit.write(time, value));
-        }
-        replica.map().clone()
     }
 }

@@ -3,7 +3,6 @@
 use super::DotMap;
 use crate::causal::contents::debug_with_contents;
 use crate::causal::{CausalContext, Clear, Crdt, DotFun, Edit, Paths, forward_store};
-use crate::traits::{Choices, Generate};
 
 /// A CRDT that is either absent or present, like an `Option`. A present value can be empty.
 ///
@@ -133,16 +132,6 @@ impl<T: Crdt> Crdt for Optional<T> {
             if current == Some(*generation) || !paths.is_in_whole_state() {
                 value.locate(dots, paths);
             }
-        }
-    }
-}
-
-impl<T: Generate> Generate for Optional<T> {
-    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
-        match choices.pick(6) {
-            0 => edit.remove(),
-            1 => edit.update(|_| ()),
-            _ => edit.update(|value| T::generate(value, choices)),
         }
     }
 }

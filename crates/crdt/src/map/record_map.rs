@@ -10,7 +10,6 @@ use crate::causal::{CausalContext, Clear, Crdt, Edit, Paths, forward_store};
 use crate::collections::iterator::iterator;
 use crate::map::dot_map::DotMapIter;
 use crate::map::{DotMap, Optional};
-use crate::traits::{Choices, Generate, Sample};
 
 /// A map of CRDTs in which removing an entry wins over concurrent updates of that entry. An entry
 /// stays present even if its value is empty.
@@ -147,7 +146,7 @@ impl<K: Ord + Clone + Debug + Hash, T: Crdt> Edit<'_, RecordMap<K, T>> {
         }
     }
 
-    pub(super) fn entries(&mut self) -> Edit<'_, DotMap<K, Optional<T>>> {
+    pub(crate) fn entries(&mut self) -> Edit<'_, DotMap<K, Optional<T>>> {
         self.project(|it| &mut it.entries)
     }
 }
@@ -161,13 +160,6 @@ impl<K: Ord + Clone + Debug + Hash, T: Crdt> Clear for RecordMap<K, T> {}
 impl<K: Ord + Clone + Debug + Display + Hash, T: Crdt> Crdt for RecordMap<K, T> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
         self.entries.locate(dots, paths);
-    }
-}
-
-impl<K: Sample + Ord + Clone + Debug + Display + Hash, T: Generate> Generate for RecordMap<K, T> {
-    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
-        let key = K::sample(choices);
-        (edit.entries()).update(key, |entry| Optional::generate(entry, choices));
     }
 }
 

@@ -12,7 +12,6 @@ use crate::causal::{Clear, Crdt, DotFun, Edit, forward_store};
 use crate::clock::Timestamp;
 use crate::collections::sort::sort_unstable_by_key;
 use crate::float::Float;
-use crate::traits::{Choices, Generate, Sample};
 
 /// A last-writer-wins register for a field of a struct, a value of a map or an item of a list.
 ///
@@ -194,16 +193,6 @@ forward_store!([T: Clone + Ord + Debug + Hash] Register<T>, writes, |this| !this
 impl<V: Ord + Clone + Debug + Hash> Clear for Register<V> {}
 
 impl<T: Clone + Ord + Debug + Hash> Crdt for Register<T> {}
-
-impl<T: Sample + Clone + Ord + Debug + Hash> Generate for Register<T> {
-    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
-        match choices.pick(5) {
-            0 => edit.clear(),
-            1 => edit.set_at(Timestamp(u64::sample(choices)), T::sample(choices)),
-            _ => edit.set(T::sample(choices)),
-        }
-    }
-}
 
 impl<T: fmt::Display> fmt::Display for Register<T> {
     /// Formats the winning value. An empty register is formatted as an empty string.
