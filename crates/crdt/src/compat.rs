@@ -2,9 +2,6 @@
 //!
 //! The crate root re-exports these names. They are documented in their own modules.
 
-#[cfg(feature = "serde")]
-pub mod legacy;
-
 pub use crate::causal::{
     BehindFrontier, Cell, Digest, DotConflict, DotFun, DotRange, DotSet, DotStore, Events,
     Frontier, IdentityReused, JoinError, Knows, MergeReport, NotStable, ReadContext,

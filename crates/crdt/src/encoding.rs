@@ -1,4 +1,4 @@
-//! Versioned binary envelopes, decoders for legacy formats, and the errors of decoding.
+//! Versioned binary envelopes and the errors of decoding.
 //!
 //! The envelope functions `encode` and `decode` need the `postcard` feature.
 //!
@@ -69,5 +69,3 @@ pub use crate::codec::InvalidBytes;
 pub use crate::codec::{
     Cbor, EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
 };
-#[cfg(feature = "serde")]
-pub use crate::compat::legacy;

@@ -17,13 +17,10 @@ use super::compact;
 /// The first bytes of every envelope.
 const MAGIC: [u8; 4] = *b"CRDT";
 
-/// The version that [`encode`] writes. [`decode`] reads this one and all before it.
+/// The version that [`encode`] writes. [`decode`] also reads [`WITHOUT_CHECKSUM`].
 const VERSION: u8 = 3;
 
-/// The version without a shape, which does not identify the types inside a value.
-const WITHOUT_SHAPE: u8 = 1;
-
-/// The version with a shape but without a checksum.
+/// The oldest version, which has no checksum. Release 0.1.0 wrote it.
 const WITHOUT_CHECKSUM: u8 = 2;
 
 /// Magic, version and kind.
@@ -215,10 +212,7 @@ pub fn encode<T: Enveloped + Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeEr
 /// [`MAX_ENVELOPE_DEPTH`] levels, so recursive types cannot overflow the stack, and decoding time
 /// is proportional to the size of the input.
 ///
-/// Envelopes of format versions 1 and 2 have no checksum, and those of version 1 have no type
-/// fingerprint ([`Shape`]). For version 1, the function assumes that the contents have the
-/// requested types, and fails only if they cannot be decoded as such. To read a `Report` or a
-/// `Stability` that was stored without an object ID, use the types in [`legacy`](crate::legacy).
+/// Envelopes of format version 2 have no checksum.
 ///
 /// # Errors
 /// [`EnvelopeError`] if the input is too large or too deeply nested, is corrupt or malformed, has
@@ -245,21 +239,17 @@ pub(crate) fn decode_with<T: Enveloped, E: From<EnvelopeError>>(
         .split_first_chunk::<HEADER>()
         .ok_or(EnvelopeError::NotAnEnvelope)?;
     let [magic @ .., version, low, high] = *header;
-    if magic != MAGIC || version == 0 {
+    if magic != MAGIC || version < WITHOUT_CHECKSUM {
         return Err(EnvelopeError::NotAnEnvelope.into());
     }
     if version > VERSION {
         return Err(EnvelopeError::UnknownVersion { version }.into());
     }
-    // One flipped bit turns version 3 into version 1, where the shape would be read as payload.
-    // If it turns into version 2, the checksum is left over as trailing bytes.
-    if version == WITHOUT_SHAPE && check_shape(T::SHAPE, rest).is_ok() && is_intact(bytes) {
-        return Err(EnvelopeError::Corrupt.into());
-    }
-    let payload = payload::<T>(version, u16::from_le_bytes([low, high]), rest);
+    let payload = payload::<T>(u16::from_le_bytes([low, high]), rest);
     let opened = payload.map_err(E::from).and_then(read);
+    // If a flipped bit turns version 3 into version 2, the checksum is left over as trailing bytes.
     let trailer = match version {
-        WITHOUT_SHAPE | WITHOUT_CHECKSUM => 0,
+        WITHOUT_CHECKSUM => 0,
         _ => CHECKSUM,
     };
     // Only a decoded payload reveals where the checksum is, if other bytes follow the envelope.
@@ -273,15 +263,12 @@ pub(crate) fn decode_with<T: Enveloped, E: From<EnvelopeError>>(
 }
 
 /// Checks the type of an envelope, and finds the payload in the `bytes` after the header.
-fn payload<T: Enveloped>(version: u8, found: u16, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
+fn payload<T: Enveloped>(found: u16, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
     let expected = T::KIND;
     if found != expected {
         return Err(EnvelopeError::WrongKind { expected, found });
     }
-    match version {
-        WITHOUT_SHAPE => Ok(bytes),
-        _ => check_shape(T::SHAPE, bytes),
-    }
+    check_shape(T::SHAPE, bytes)
 }
 
 /// Returns the value and the number of bytes that follow it.
@@ -365,6 +352,7 @@ mod tests {
         };
         assert_eq!(with(0, b'X'), EnvelopeError::NotAnEnvelope);
         assert_eq!(with(4, 0), EnvelopeError::NotAnEnvelope);
+        assert_eq!(with(4, 1), EnvelopeError::NotAnEnvelope);
         assert_eq!(with(4, 9), EnvelopeError::UnknownVersion { version: 9 });
         let wrong = EnvelopeError::WrongKind {
             expected: 1,
@@ -382,24 +370,6 @@ mod tests {
         }
         let longer = [bytes.as_slice(), &[0, 0]].concat();
         assert_eq!(refused(&longer), EnvelopeError::TrailingBytes { count: 2 });
-    }
-
-    /// The shape of this type starts with the length of a list that covers the rest.
-    #[test]
-    fn envelope_with_version_flipped_to_one_is_corrupt_even_if_it_would_decode() {
-        #[derive(Debug, serde::Serialize, serde::Deserialize)]
-        struct Bytes(Vec<u8>);
-        impl Shape for Bytes {
-            const SHAPE: u32 = 8;
-        }
-        impl Enveloped for Bytes {
-            const KIND: u16 = 0x8000;
-        }
-        let mut bytes = encode(&Bytes(Vec::new())).expect("bytes encode");
-        bytes[MAGIC.len()] = WITHOUT_SHAPE;
-        assert!(read_payload::<Bytes>(&bytes[HEADER..]).is_ok_and(|o| o.1 == 0));
-        let decoded = decode::<Bytes>(&bytes, LIMIT);
-        assert_eq!(decoded.err(), Some(EnvelopeError::Corrupt));
     }
 
     #[test]
@@ -432,26 +402,6 @@ mod tests {
         assert!(
             matches!(other, Err(EnvelopeError::WrongShape { .. })),
             "{other:?}"
-        );
-    }
-
-    /// Version 1 has no shape. Decoding it as the wrong type fails if the bytes do not fit that
-    /// type, and never panics.
-    #[test]
-    fn contents_of_the_first_version_are_taken_for_what_is_asked_for() {
-        let first = |payload: &[u8]| {
-            let kind = GSet::<u64>::KIND.to_le_bytes();
-            [b"CRDT\x01".as_slice(), &kind, payload].concat()
-        };
-        let bytes = first(&[1, 1, b'a']);
-        let texts: GSet<String> = ["a".to_owned()].into_iter().collect();
-        assert_eq!(decode::<GSet<String>>(&bytes, LIMIT), Ok(texts));
-        let trailing = EnvelopeError::TrailingBytes { count: 1 };
-        assert_eq!(decode::<GSet<u64>>(&bytes, LIMIT), Err(trailing));
-        let numbers = decode::<GSet<String>>(&first(&[1, 7]), LIMIT);
-        assert!(
-            matches!(numbers, Err(EnvelopeError::Invalid { .. })),
-            "{numbers:?}"
         );
     }
 }

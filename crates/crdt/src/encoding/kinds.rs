@@ -11,7 +11,6 @@ use crate::codec::envelope::{KindName, MERGED, ONE_OF, RECORD_JSON, RICH_TEXT, S
 use crate::codec::{Enveloped, Shape, shape_of};
 use crate::counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter};
 use crate::delta::{Gap, Packet};
-use crate::encoding::legacy::{ReportWithoutObject, StabilityWithoutObject};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::lattice::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use crate::map::{DotMap, LwwMap, Optional, RecordMap};
@@ -86,6 +85,7 @@ macro_rules! kinds {
 }
 
 // Stored data contains these kinds, so never change or reuse one. New kinds must be below 0x100.
+// The kinds 0x06 and 0x07 are reserved.
 kinds! {
     0x01 VersionVector;
     0x02 CausalContext;
@@ -118,8 +118,6 @@ kinds! {
     0x54 RecordMap<K, S>;
     0x55 Optional<S>;
     0x58 Tree<S>;
-    0x06 StabilityWithoutObject;
-    0x07 ReportWithoutObject;
     0x08 Frontier;
     0x09 ReadContext<S>;
     0x0a Gap;
@@ -178,6 +176,7 @@ mod tests {
     fn no_two_types_have_one_kind() {
         for (i, (kind, name)) in KINDS.iter().enumerate() {
             assert!((1..0x100).contains(kind), "{name}");
+            assert!(![0x06, 0x07].contains(kind), "{name} has a reserved kind");
             let others = &KINDS[i + 1..];
             assert!(others.iter().all(|other| other.0 != *kind), "{name}");
         }

@@ -10,7 +10,6 @@ use crdt::causal::{
 use crdt::clock::{HybridClock, LamportClock};
 use crdt::counter::{GCounter, ResettableCounter, RunningTotalCounter};
 use crdt::delta::{DeltaBuffer, Gap, Packet};
-use crdt::encoding::legacy::{ReportWithoutObject, StabilityWithoutObject};
 use crdt::encoding::{EnvelopeError, Enveloped, decode, encode};
 use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair};
 use crdt::map::LwwMap;
@@ -65,43 +64,29 @@ where
         name,
         binary: encode(&value).expect("values encode"),
         json,
-        decodes: decodes_as(value, |decoded: T| decoded),
+        decodes: decodes_as(value),
         error: |bytes| decode::<T>(bytes, LIMIT).err(),
     }
 }
 
-/// Reads a file in the form `F`, and compares what becomes of that with the value.
-fn decodes_as<F, T>(value: T, present: fn(F) -> T) -> Box<Decodes>
+/// Reads a file, and compares its contents with `value`.
+fn decodes_as<T>(value: T) -> Box<Decodes>
 where
-    F: Enveloped + DeserializeOwned + 'static,
-    T: PartialEq + Debug + 'static,
+    T: Enveloped + DeserializeOwned + PartialEq + Debug + 'static,
 {
     Box::new(move |path| {
         let bytes = fs::read(path).map_err(|e| e.to_string())?;
-        let decoded = present(match path.extension().and_then(|e| e.to_str()) {
+        let decoded: T = match path.extension().and_then(|e| e.to_str()) {
             Some("bin") => decode(&bytes, LIMIT).map_err(|e| e.to_string())?,
             Some("json") => serde_json::from_slice(&bytes).map_err(|e| e.to_string())?,
             _ => return Err("neither binary nor JSON".into()),
-        });
+        };
         if decoded == value {
             Ok(())
         } else {
             Err(format!("decodes as {decoded:?}, not as {value:?}"))
         }
     })
-}
-
-/// What reads a file that the present type does not.
-fn legacy(version: &Path, name: &str) -> Option<Box<Decodes>> {
-    match (version.file_name()?.to_str()?, name) {
-        ("v1" | "v2", "report") => Some(decodes_as(reporter().report(), |old| {
-            ReportWithoutObject::about(old, ObjectId(7))
-        })),
-        ("v1" | "v2", "stability") => Some(decodes_as(stability(), |old| {
-            StabilityWithoutObject::about(old, ObjectId(7))
-        })),
-        _ => None,
-    }
 }
 
 /// One value of every type: a new type is a line here.
@@ -488,12 +473,7 @@ fn every_golden_file_of_every_version_decodes_to_the_same_state() {
             let stem = path.file_stem().and_then(|s| s.to_str());
             let row = table.iter().find(|row| Some(row.name) == stem);
             let row = row.unwrap_or_else(|| panic!("{path:?} is not in the table"));
-            let mut decoded = (row.decodes)(&path);
-            if let Some(decodes) = legacy(&version, row.name) {
-                assert!(decoded.is_err(), "{path:?} is taken for the present form");
-                decoded = decodes(&path);
-            }
-            assert_eq!(decoded, Ok(()), "{path:?}");
+            assert_eq!((row.decodes)(&path), Ok(()), "{path:?}");
         }
     }
 }

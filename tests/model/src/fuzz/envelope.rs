@@ -29,9 +29,7 @@ const LIMIT: usize = 2_000;
 const DELTAS: usize = 3;
 /// Where an envelope has its version.
 const VERSION: usize = 4;
-/// Bytes of the shape, which the first version of envelopes did not have.
-const SHAPE: usize = 4;
-/// Bytes of the checksum, which the first two versions did not have.
+/// Bytes of the checksum, which version 2 lacks.
 const CHECKSUM: usize = 4;
 
 type Set = AddWinsSet<u8>;
@@ -109,7 +107,6 @@ where
     T: Enveloped + Serialize + DeserializeOwned + PartialEq + Debug,
 {
     let kind = T::KIND.to_le_bytes();
-    let first = [b"CRDT\x01".as_slice(), &kind, bytes].concat();
     let second = [
         b"CRDT\x02".as_slice(),
         &kind,
@@ -118,11 +115,7 @@ where
     ]
     .concat();
     open_as_it_is::<T>(bytes);
-    let opened = open_as_it_is::<T>(&first);
     let unchecked = open_as_it_is::<T>(&second);
-    if let (Some(old), Some(new)) = (&opened, &unchecked) {
-        assert!(old == new, "two versions, two values: {old:?} {new:?}");
-    }
     // A fuzzer cannot guess a checksum, so the payload gets the right one.
     let mut third = second;
     third[VERSION] = 3;
@@ -149,7 +142,6 @@ where
     let len = bytes.len();
     let size = canonical.len();
     let grows = match bytes[VERSION] {
-        1 => SHAPE + CHECKSUM,
         2 => CHECKSUM,
         _ => 0,
     };

@@ -198,9 +198,10 @@ fn recursive_struct_round_trips_up_to_the_depth_limit_and_is_rejected_beyond() {
     };
     let deeper = changed(|tree| descend(tree, MAX_ENVELOPE_DEPTH / 2));
     assert_eq!(encode(&deeper), Err(too_deep.clone()));
-    // Envelopes of version 1 have no checksum. Each level is one field with one key.
+    // Envelopes of version 2 have no checksum. Each level is one field with one key.
     let hostile = [
-        &b"CRDT\x01\x52\x00"[..],
+        &b"CRDT\x02\x52\x00"[..],
+        &<Tree<u8, u8> as Shape>::SHAPE.to_le_bytes(),
         &b"\x01\x08children\x01\x00".repeat(5_000),
     ]
     .concat();
