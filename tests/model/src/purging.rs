@@ -57,16 +57,7 @@ struct World {
     step: u64,
 }
 
-/// Which form of replica the members have.
-#[derive(Clone, Copy, PartialEq)]
-enum Forms {
-    Released,
-    /// They start as in version 0.1.4, and upgrade one by one.
-    Upgrading,
-    Group,
-}
-
-/// Plays `bytes` as writes, purges, crashes, upgrades and lost disks on a network that loses,
+/// Plays `bytes` as writes, purges, crashes and lost disks on a network that loses,
 /// repeats and reorders messages. Returns how many tombstones were purged before the network
 /// healed.
 ///
@@ -79,12 +70,8 @@ pub fn purging(bytes: &[u8]) -> usize {
     let count = 2 + usize::from(setup % 3);
     let loses_state = setup >= 128;
     let has_logs = setup & 32 != 0;
-    let forms = match setup >> 3 & 3 {
-        0 => Forms::Released,
-        1 => Forms::Group,
-        _ => Forms::Upgrading,
-    };
-    let mut world = World::new(count, setup & 64 == 0, has_logs, forms);
+    let has_group = setup >> 3 & 3 == 1;
+    let mut world = World::new(count, setup & 64 == 0, has_logs, has_group);
 
     let mut purged = 0;
     for &[action, who, choice] in steps.as_chunks().0.iter().take(MAX_STEPS) {
@@ -100,10 +87,6 @@ pub fn purging(bytes: &[u8]) -> usize {
             14..19 => purged += world.members[member].replica.purge(),
             19 => world.restart(member),
             20 if loses_state => world.restore(member, choice.into()),
-            21 if forms == Forms::Upgrading => {
-                world.members[member].replica.upgrade();
-                world.sync(member, peer);
-            }
             22 if has_logs => world.save(member),
             23 if has_logs => world.crash_while_appending(member, choice.into()),
             24 if has_logs => world.save_snapshot(member, choice % 2 == 0),
@@ -116,12 +99,13 @@ pub fn purging(bytes: &[u8]) -> usize {
 }
 
 impl World {
-    fn new(count: usize, has_clocks: bool, has_logs: bool, forms: Forms) -> Self {
+    fn new(count: usize, has_clocks: bool, has_logs: bool, has_group: bool) -> Self {
         let ids = 0..count as u16;
         let empty = |id| {
-            let replica = match forms {
-                Forms::Released | Forms::Upgrading => Replica::new(id, ids.clone()),
-                Forms::Group => Replica::in_group(7, id, ids.clone()),
+            let replica = if has_group {
+                Replica::in_group(7, id, ids.clone())
+            } else {
+                Replica::new(id, ids.clone())
             };
             let replica = replica.expect("valid members");
             Member {

@@ -279,22 +279,43 @@ fn only_member_recovers_and_purges_alone() -> Result {
     Ok(())
 }
 
-#[test]
-fn replica_and_message_keep_their_stored_forms() -> Result {
+/// Returns the replica and the message that the JSON files hold.
+fn stored_pair() -> Result<(Replica, LwwMessage<u32, u32>)> {
     let mut replica = Replica::new(1, [1, 2])?;
     replica.insert(7, 70, NOW)?;
     replica.recover(9)?;
     let mut peer = Replica::new(2, [1, 2])?;
     peer.remove(8, NOW)?;
     peer.insert(9, 90, NOW)?;
-    let both = (replica, peer.message_for(1)?);
+    Ok((replica, peer.message_for(1)?))
+}
 
-    let json = include_str!("purging.json");
+#[test]
+fn replica_and_message_keep_their_stored_forms() -> Result {
+    let both = stored_pair()?;
+    let json = include_str!("purging/current.json");
     assert_eq!(
         serde_json::to_string(&both).expect("it encodes"),
         json.trim()
     );
     let decoded: (Replica, LwwMessage<u32, u32>) = serde_json::from_str(json).expect("it decodes");
     assert_eq!(decoded, both);
+    Ok(())
+}
+
+#[test]
+fn replica_and_message_that_0_1_4_stored_load_and_sync() -> Result {
+    let (replica, message) = stored_pair()?;
+    let (stored_replica, stored_message): (Replica, LwwMessage<u32, u32>) =
+        serde_json::from_str(include_str!("purging.json")).expect("it decodes");
+    assert_eq!(stored_replica, replica);
+
+    // This recipient then has the sender's writes and no others, so it would compare checksums.
+    let mut recipient = Replica::new(1, [1, 2])?;
+    let mut expected = recipient.clone();
+    recipient.receive(&stored_message)?;
+    expected.receive(&message)?;
+    assert_eq!(recipient, expected);
+    assert_eq!(recipient.get(&9), Some(&90));
     Ok(())
 }

@@ -249,7 +249,7 @@ where
         self.purge_up_to(horizon.time())
     }
 
-    pub(super) fn purge_up_to(&mut self, time: Timestamp) -> usize {
+    fn purge_up_to(&mut self, time: Timestamp) -> usize {
         if self.is_past(time) {
             return 0;
         }

@@ -22,7 +22,7 @@ use changes::Unsaved;
 use entries::Entries;
 pub use error::LwwReplicaError;
 pub use message::LwwMessage;
-use progress::{Form, Progress, counts, covers};
+use progress::{Progress, counts, covers};
 
 /// One replica of an [`LwwMap`] among a fixed set of members. It timestamps the writes, sends each
 /// member the entries that it lacks, and purges tombstones once that is safe.
@@ -57,12 +57,11 @@ use progress::{Form, Progress, counts, covers};
 /// must call [`recover`](Self::recover).
 ///
 /// **Cost.** A write takes O(log n), and so does each entry of a message or a purge. The index that
-/// allows this holds up to two more copies of each key. A replica from [`new`](Self::new) has no
-/// index, and takes O(n) for each message. Until [`take_changes`](Self::take_changes) is called, a
-/// replica keeps a copy of its changed entries, up to half of the map. A message holds the entries
-/// that its recipient has not acknowledged, and three integers for each pair of members. A clone
-/// shares its entries with the original; use it only as a snapshot to save and to make messages
-/// from.
+/// allows this holds up to two more copies of each key. Until
+/// [`take_changes`](Self::take_changes) is called, a replica keeps a copy of its changed entries,
+/// up to half of the map. A message holds the entries that its recipient has not acknowledged, and
+/// three integers for each pair of members. A clone shares its entries with the original; use it
+/// only as a snapshot to save and to make messages from.
 ///
 /// **Not for** members that come and go, or that do not trust each other.
 #[doc(alias("garbage collection", "tombstones"))]
@@ -110,26 +109,25 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         id: u16,
         members: impl IntoIterator<Item = u16>,
     ) -> Result<Self, LwwReplicaError> {
-        Self::empty(Form::Group(group), id, members.into_iter().collect())
+        Self::empty(Some(group), id, members.into_iter().collect())
     }
 
-    /// Creates the empty replica of member `id` in a set that has no group, as in version 0.1.4.
+    /// Creates the empty replica of member `id` in a set that has no group.
     ///
     /// Prefer [`in_group`](Self::in_group) for a new set. Without a group, nothing stops a message
-    /// of another map or of an earlier set with the same `members`. Each message also takes O(n),
-    /// until you call [`upgrade`](Self::upgrade).
+    /// of another map or of an earlier set with the same `members`.
     ///
     /// # Errors
     /// Fails if an ID is above 1,023, or `id` is not a member.
     pub fn new(id: u16, members: impl IntoIterator<Item = u16>) -> Result<Self, LwwReplicaError> {
-        Self::empty(Form::Released, id, members.into_iter().collect())
+        Self::empty(None, id, members.into_iter().collect())
     }
 
-    fn empty(form: Form, id: u16, members: BTreeSet<u16>) -> Result<Self, LwwReplicaError> {
+    fn empty(group: Option<u64>, id: u16, members: BTreeSet<u16>) -> Result<Self, LwwReplicaError> {
         for member in &members {
             clock_of(*member)?;
         }
-        let progress = Progress::new(id, members, form);
+        let progress = Progress::new(id, members, group);
         let replica = Self::of_saved(LwwMap::new(), progress, Phase::Serving, BTreeSet::new());
         replica.check_member(id)?;
         Ok(replica)
@@ -142,7 +140,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
 
     /// Returns the group, or `None` if the replica is from [`new`](Self::new).
     pub const fn group(&self) -> Option<u64> {
-        self.progress.form.group()
+        self.progress.group
     }
 
     /// Iterates over the IDs of all members, including this one, in ascending order.
@@ -266,18 +264,6 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         Ok(())
     }
 
-    /// Makes a replica from [`new`](Self::new) as fast as one in a [group](Self::in_group). This
-    /// takes O(n log n) once, and is saved with the replica.
-    ///
-    /// Version 0.1.4 cannot decode an upgraded replica or its messages, so wait until no member
-    /// runs that version. Members can then upgrade one by one, while the writes go on.
-    pub fn upgrade(&mut self) {
-        if self.progress.form == Form::Released {
-            self.progress.form = Form::Upgraded;
-            self.map.prepare_for(Form::Upgraded);
-        }
-    }
-
     fn write(&mut self, key: K, value: Option<V>, now_unix_ms: u64) -> Result<(), LwwReplicaError> {
         match self.phase {
             Phase::Serving => {}
@@ -325,10 +311,10 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
 
     /// Checks that `peer` has this replica's group and members.
     fn check_peer(&self, peer: &Progress) -> Result<(), LwwReplicaError> {
-        if peer.form.group() != self.group() {
+        if peer.group != self.group() {
             return Err(LwwReplicaError::DifferentGroup {
                 ours: self.group(),
-                theirs: peer.form.group(),
+                theirs: peer.group,
             });
         }
         if !peer.members().eq(self.members()) {
@@ -344,12 +330,13 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
 impl<K: Ord + Clone, V: Ord + Clone> LwwReplica<K, V> {
     fn of_saved(
         map: LwwMap<K, V>,
-        progress: Progress,
+        mut progress: Progress,
         phase: Phase,
         diverged: BTreeSet<u16>,
     ) -> Self {
+        progress.has_checksum = true;
         Self {
-            map: Entries::new(map, progress.form),
+            map: Entries::new(map),
             unsaved: Unsaved::nothing(&progress, phase, &diverged),
             progress,
             phase,

@@ -111,16 +111,9 @@ fn backup_of_an_earlier_group_with_the_same_members_is_refused() -> Result {
 }
 
 #[test]
-fn loss_that_only_the_checksum_shows_is_found_between_any_two_forms() -> Result {
-    for upgrades in [[false; 2], [false, true], [true, false], [true; 2]] {
-        let member = |id: u16| -> Result<Replica> {
-            let mut replica = Replica::new(id, 0..2)?;
-            if upgrades[usize::from(id)] {
-                replica.upgrade();
-            }
-            Ok(replica)
-        };
-        let mut replicas = [member(0)?, member(1)?];
+fn loss_that_only_the_checksum_shows_is_found_with_and_without_a_group() -> Result {
+    let ungrouped = vec![Replica::new(0, 0..2)?, Replica::new(1, 0..2)?];
+    for mut replicas in [ungrouped, group(7, 2)] {
         replicas[1].insert(5, 50, 0)?;
         sync(&mut replicas);
         let backup = replicas[0].clone();

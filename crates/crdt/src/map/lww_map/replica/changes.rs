@@ -1,12 +1,12 @@
 //! The records of a replica's log.
 //!
 //! A record is joined like a message, so records that a snapshot already includes do no harm. The
-//! replica therefore needs no sequence number, for which its released form has no place.
+//! replica therefore needs no sequence number, for which its stored form has no place.
 
 use alloc::collections::BTreeSet;
 use core::fmt::{self, Debug};
 
-use super::progress::{Form, Progress};
+use super::progress::Progress;
 use super::{LwwReplica, LwwReplicaError, Phase};
 use crate::causal::{OwnerView, Promises};
 use crate::clock::Timestamp;
@@ -40,7 +40,6 @@ pub(super) struct Unsaved<K: Ord + Clone, V: Ord + Clone> {
 /// row, so those only travel with other changes.
 #[derive(Clone, PartialEq)]
 struct Commitments {
-    form: Form,
     view: OwnerView,
     own: Promises,
     phase: Phase,
@@ -128,9 +127,6 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         }
         self.progress.learn(logged);
         self.progress.own.clone_from(&logged.own);
-        if logged.form != Form::Released {
-            self.upgrade();
-        }
         if !is_same_view || self.phase.can_become(changes.phase) {
             self.phase = changes.phase;
         }
@@ -148,7 +144,6 @@ impl<K: Ord + Clone, V: Ord + Clone> Unsaved<K, V> {
         Self {
             entries: Some(LwwMap::new()),
             saved: Commitments {
-                form: progress.form,
                 view: progress.view.clone(),
                 own: progress.own.clone(),
                 phase,

@@ -1,18 +1,10 @@
-//! The checksums of a map's values. They hash the timestamps in key order, which identify the
+//! The checksum of a map's values. It hashes the timestamps in key order, which identify the
 //! writes.
 
 use crate::clock::Timestamp;
 
 /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
 const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
-
-/// Returns the checksum of version 0.1.4, which any change makes start over.
-pub(super) fn sequential(timestamps: impl Iterator<Item = Timestamp>) -> u32 {
-    let hash = timestamps.fold(0_u64, |hash, Timestamp(time)| {
-        (hash.rotate_left(32) ^ time).wrapping_mul(FACTOR)
-    });
-    (hash >> 32) as u32
-}
 
 /// A sum over all pairs of neighbouring values, so a change needs only its neighbours.
 ///

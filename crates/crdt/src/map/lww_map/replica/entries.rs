@@ -2,11 +2,8 @@
 
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
-use either::Either;
 
-use super::checksum::{PairSum, sequential};
 use super::index::Index;
-use super::progress::{Form, covers_write};
 use crate::causal::MergeReport;
 use crate::causal::Promises;
 use crate::clock::Timestamp;
@@ -17,9 +14,8 @@ use crate::register::lww_order::LwwWrite;
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub(super) struct Entries<K: Ord + Clone, V: Ord + Clone> {
     map: LwwMap<K, V>,
-    /// `None` in the released form, whose checksum needs a pass over the map anyway.
     #[cfg_attr(feature = "serde", serde(skip))]
-    index: Option<Index<K>>,
+    index: Index<K>,
 }
 
 /// What a join has replaced.
@@ -30,32 +26,18 @@ pub(super) struct Replaced<K, V> {
 }
 
 impl<K: Ord + Clone, V: Ord + Clone> Entries<K, V> {
-    pub(super) fn new(map: LwwMap<K, V>, form: Form) -> Self {
-        let mut entries = Self { map, index: None };
-        entries.prepare_for(form);
-        entries
+    pub(super) fn new(map: LwwMap<K, V>) -> Self {
+        let index = Index::of(map.writes());
+        Self { map, index }
     }
 
     pub(super) const fn map(&self) -> &LwwMap<K, V> {
         &self.map
     }
 
-    /// Builds the index, if `form` has one.
-    pub(super) fn prepare_for(&mut self, form: Form) {
-        if form != Form::Released && self.index.is_none() {
-            self.index = Some(Index::of(self.map.writes()));
-        }
-    }
-
-    /// Returns the checksum of the values, as a member of the given form computes it.
-    pub(super) fn checksum(&self, form: Form) -> u32 {
-        let values = self.map.writes().filter(|(_, write)| write.value.is_some());
-        let timestamps = values.map(|(_, write)| write.timestamp);
-        match &self.index {
-            _ if form == Form::Released => sequential(timestamps),
-            Some(index) => index.checksum().value(),
-            None => PairSum::of(timestamps).value(),
-        }
+    /// Returns the checksum of the values.
+    pub(super) const fn checksum(&self) -> u32 {
+        self.index.checksum().value()
     }
 
     /// Iterates in any order over the keys and timestamps of the entries that `row` does not cover.
@@ -63,19 +45,11 @@ impl<K: Ord + Clone, V: Ord + Clone> Entries<K, V> {
         &'a self,
         row: &'a Promises,
     ) -> impl Iterator<Item = (&'a K, Timestamp)> {
-        if let Some(index) = &self.index {
-            return Either::Left(index.beyond(row));
-        }
-        let all = self.map.writes().map(|(key, write)| (key, write.timestamp));
-        Either::Right(all.filter(|(_, timestamp)| !covers_write(row, *timestamp)))
+        self.index.beyond(row)
     }
 
     pub(super) fn newest_tombstone(&self) -> Option<Timestamp> {
-        if let Some(index) = &self.index {
-            return index.newest_tombstone();
-        }
-        let tombstones = self.map.writes().filter(|(_, write)| write.value.is_none());
-        tombstones.map(|(_, write)| write.timestamp).max()
+        self.index.newest_tombstone()
     }
 }
 
@@ -90,9 +64,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> Entries<K, V> {
 
     /// Sets or deletes the entry of `key`, whatever its timestamp.
     pub(super) fn set(&mut self, key: K, write: Option<LwwWrite<V>>) {
-        if let Some(index) = &mut self.index {
-            index.replace(&key, self.map.entries.get(&key), write.as_ref());
-        }
+        let old = self.map.entries.get(&key);
+        self.index.replace(&key, old, write.as_ref());
         self.map.set(key, write);
     }
 
@@ -110,10 +83,9 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> Entries<K, V> {
 
         let report = self.map.join_report(other);
         entries.retain(|(key, old)| old.as_ref() != self.map.entries.get(key));
-        if let Some(index) = &mut self.index {
-            for (key, old) in &entries {
-                index.replace(key, old.as_ref(), self.map.entries.get(key));
-            }
+        for (key, old) in &entries {
+            let new = self.map.entries.get(key);
+            self.index.replace(key, old.as_ref(), new);
         }
         let replaced = Replaced {
             entries,
@@ -132,10 +104,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> Entries<K, V> {
 
     /// Discards the tombstones at or below `time`, and returns their number.
     pub(super) fn purge(&mut self, time: Timestamp) -> usize {
-        let Some(index) = &self.index else {
-            return self.map.purge_up_to(time);
-        };
-        let keys: Vec<K> = index.tombstones_up_to(time).cloned().collect();
+        let keys: Vec<K> = self.index.tombstones_up_to(time).cloned().collect();
         let count = keys.len();
         for key in keys {
             self.set(key, None);

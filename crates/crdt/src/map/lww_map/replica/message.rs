@@ -19,7 +19,7 @@ pub struct LwwMessage<K: Ord + Clone, V: Ord + Clone> {
     progress: Progress,
     /// The entries beyond the recipient's row in `progress`. Empty if there is no such row.
     entries: LwwMap<K, V>,
-    /// Of the sender's whole map, in the sender's form.
+    /// The checksum of the sender's whole map.
     checksum: u32,
 }
 
@@ -65,7 +65,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
             to: peer,
             progress: self.progress.clone(),
             entries,
-            checksum: self.map.checksum(self.progress.form),
+            checksum: self.map.checksum(),
         })
     }
 
@@ -124,10 +124,10 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
             let timestamps = self.map.beyond(row).map(|(_, timestamp)| timestamp);
             *row == promises || continues(&promises, row, timestamps)
         };
-        let is_comparable = counts(&promises) == counts(&sender.own);
+        let is_comparable = sender.has_checksum && counts(&promises) == counts(&sender.own);
         let is_consistent = is_continued(&self.progress.own)
             && is_continued(&sender.own)
-            && (!is_comparable || self.map.checksum(sender.form) == message.checksum);
+            && (!is_comparable || self.map.checksum() == message.checksum);
         if !is_consistent && self.diverged.insert(sender.id) {
             self.map.restore(replaced);
             return Err(LwwReplicaError::Diverged { peer: sender.id });

@@ -18,32 +18,16 @@ use crate::causal::{Horizon, OwnerView, Promise, Promises};
 use crate::clock::{HybridClock, Timestamp};
 use crate::lattice::Lattice as _;
 
-/// Which checksum a member sends, and whose messages it accepts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
-    /// The form of version 0.1.4. Each checksum takes a pass over the map.
-    Released,
-    /// The member keeps an index, and sends the checksum that the index maintains.
-    Upgraded,
-    /// The member is upgraded, and accepts only messages of this group.
-    Group(u64),
-}
-
-impl Form {
-    pub(super) const fn group(self) -> Option<u64> {
-        match self {
-            Self::Group(group) => Some(group),
-            Self::Released | Self::Upgraded => None,
-        }
-    }
-}
-
 /// One member's knowledge of all rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) id: u16,
     members: BTreeSet<u16>,
-    pub(super) form: Form,
+    /// A member accepts only the messages of its own group.
+    pub(super) group: Option<u64>,
+    /// Whether the message that holds this progress has a usable checksum. A stored message of
+    /// 0.1.4 or 0.1.5 may have another kind, which the recipient ignores.
+    pub(super) has_checksum: bool,
     /// Has an incarnation for each recovery of each member.
     pub(super) view: OwnerView,
     pub(super) own: Promises,
@@ -52,12 +36,13 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(id: u16, members: BTreeSet<u16>, form: Form) -> Self {
+    pub(super) fn new(id: u16, members: BTreeSet<u16>, group: Option<u64>) -> Self {
         let others = members.iter().filter(|member| **member != id);
         let others = others.map(|member| (writer(*member), Promises::default()));
         Self {
             id,
-            form,
+            group,
+            has_checksum: true,
             view: OwnerView::default(),
             own: Promises::default(),
             others: others.collect(),

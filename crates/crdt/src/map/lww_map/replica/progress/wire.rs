@@ -1,7 +1,7 @@
-//! Serialises a [`Progress`] in the layout of version 0.1.4, which has no field for the [`Form`].
+//! Serialises a [`Progress`].
 //!
-//! The form takes two positions of the view that no member can have. The first has no incarnation,
-//! so 0.1.4 refuses to decode it, instead of comparing a checksum that it does not know.
+//! The stored layout has no field for the group or for the kind of checksum. Each takes a position
+//! of the view that no member can have.
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -9,17 +9,17 @@ use alloc::vec::Vec;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Form, Progress};
+use super::Progress;
 use crate::causal::ReplicaId;
 use crate::causal::{OwnerView, Promises};
 use crate::clock::HybridClock;
 use crate::codec::InvalidBytes;
 use crate::codec::wire::{Number, ascending_map};
 
-/// The position that marks any form but the released one.
-const UPGRADED: u32 = HybridClock::MAX_SLOT as u32 + 1;
+/// The position that marks a usable checksum. It has no incarnation.
+const CHECKSUM: u32 = HybridClock::MAX_SLOT as u32 + 1;
 /// The position whose only incarnation is the group.
-const GROUP: u32 = UPGRADED + 1;
+const GROUP: u32 = CHECKSUM + 1;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Progress")]
@@ -51,10 +51,10 @@ impl Serialize for Progress {
             let incarnations = positions.entry(Number(position)).or_default();
             incarnations.push(incarnation);
         }
-        if self.form != Form::Released {
-            positions.insert(Number(UPGRADED), Vec::new());
+        if self.has_checksum {
+            positions.insert(Number(CHECKSUM), Vec::new());
         }
-        if let Form::Group(group) = self.form {
+        if let Some(group) = self.group {
             positions.insert(Number(GROUP), [ReplicaId(group)].into());
         }
         let wire = Wire {
@@ -71,13 +71,14 @@ impl Serialize for Progress {
 impl<'de> Deserialize<'de> for Progress {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let wire = Wire::deserialize(deserializer)?;
-        let mut form = Form::Released;
+        let mut has_checksum = false;
+        let mut group = None;
         let mut view = OwnerView::default();
         for (Number(position), incarnations) in wire.view.positions {
             match (position, &incarnations[..]) {
-                (UPGRADED, []) => form = Form::Upgraded,
-                (GROUP, [ReplicaId(group)]) if form == Form::Upgraded => form = Form::Group(*group),
-                (..UPGRADED, [_, ..]) if incarnations.is_sorted_by(|a, b| a < b) => {
+                (CHECKSUM, []) => has_checksum = true,
+                (GROUP, [ReplicaId(id)]) if has_checksum => group = Some(*id),
+                (..CHECKSUM, [_, ..]) if incarnations.is_sorted_by(|a, b| a < b) => {
                     for incarnation in incarnations {
                         view.record(position, incarnation);
                     }
@@ -88,7 +89,8 @@ impl<'de> Deserialize<'de> for Progress {
         Ok(Self {
             id: wire.id,
             members: wire.members.into_owned(),
-            form,
+            group,
+            has_checksum,
             view,
             own: wire.own.into_owned(),
             others: wire.others.into_owned(),
