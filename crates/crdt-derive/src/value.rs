@@ -191,5 +191,6 @@ fn sample(input: &Input<'_>, cases: &[Case<'_>]) -> Result<TokenStream> {
         types.extend(plain);
     }
     let bounds = quote!(#(for<'__a> #types: #krate::laws::Sample,)*);
-    crate::sample::derive(input.syntax, &bounds)
+    let sample = crate::sample::derive(input.syntax, &bounds)?;
+    Ok(quote!(#krate::__impl_sample!(#sample);))
 }

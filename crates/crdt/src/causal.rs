@@ -82,7 +82,7 @@ mod dot_set;
 pub(crate) mod dot_store;
 pub(crate) mod edit;
 mod forward;
-#[cfg(feature = "postcard")]
+#[cfg(feature = "documents")]
 pub(crate) mod inspect;
 mod join_error;
 mod knows;

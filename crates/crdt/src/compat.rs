@@ -23,6 +23,7 @@ pub use crate::lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair, S
 pub use crate::map::{Behind, DotMap};
 pub use crate::register::{PutError, Siblings, TooManySiblings, Version};
 pub use crate::set::{LwwSet, TwoPhaseSet};
+#[cfg(feature = "store")]
 pub use crate::store::{
     Budget, CausalMap, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon, Interval,
     IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, LwwCell, LwwEntry, MapReplica,

@@ -51,6 +51,7 @@ macro_rules! __impl_each {
 }
 
 pub mod product;
+#[cfg(feature = "laws")]
 pub mod sample;
 #[cfg(feature = "postcard")]
 pub mod value;
@@ -60,6 +61,7 @@ use core::cmp::Ordering;
 use core::fmt::Debug;
 use core::hash::{Hash, Hasher};
 
+#[cfg(feature = "documents")]
 pub use crate::documents::derived::*;
 use crate::lattice::Lattice;
 pub use __impl_each as impl_each;

@@ -18,8 +18,10 @@ pub use crate::map::dot_map::DotMapIter;
 pub use crate::map::lww_map::LwwMapIter;
 pub use crate::map::record_map::RecordMapIter;
 pub use crate::register::multi_value::MvRegisterIter;
+#[cfg(feature = "documents")]
 pub use crate::sequence::list::iter::ListIter;
 pub use crate::set::add_wins::AddWinsSetIter;
 pub use crate::set::lww::LwwSetIter;
 pub use crate::set::remove_wins::RemoveWinsSetIter;
+#[cfg(feature = "store")]
 pub use crate::store::causal_map::CausalMapIter;

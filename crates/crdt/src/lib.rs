@@ -112,24 +112,27 @@
 //!
 //! # Features
 //!
-//! No feature is enabled by default.
+//! Only `laws` is enabled by default. The core types need no feature.
 //!
 //! | Feature | Provides |
 //! |---|---|
-//! | `derive` | `#[derive(Crdt)]`, `#[derive(Value)]`, `#[derive(Lattice)]`, `#[derive(laws::Sample)]` and `OneOf` |
+//! | `laws` | the module `laws`, which tests merge laws |
+//! | `derive` | `#[derive(Lattice)]` and `#[derive(Value)]`; with `laws` also `#[derive(laws::Sample)]`; with `documents` also `#[derive(Crdt)]` and `OneOf` |
 //! | `serde` | serialisation of all data types, with validation on decoding |
-//! | `postcard` | `serde`, a versioned binary envelope format, `Document` and `Merged` |
-//! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
-//! | `json` | `postcard`, the handle `Doc`, the types `RecordJson`, `Json` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
-//! | `cluster` | `postcard`, and the sync protocol that `crdt-client` and `replica-runtime` drive |
+//! | `postcard` | `serde`, and a versioned binary envelope format |
+//! | `store` | the module `store`, with the map of a replicated key-value store |
+//! | `documents` | `laws`, `postcard`, `Document`, `Merged`, and text, lists and trees in `sequence` |
+//! | `getrandom` | `documents`, and constructors of `Document` that choose their own random IDs |
+//! | `json` | `documents`, the handle `Doc`, the types `RecordJson`, `Json` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
+//! | `cluster` | `documents`, and the sync protocol that `crdt-client` and `replica-runtime` drive |
 //! | `std` | `SystemTime` as a value; serde refuses times before 1970 |
 //! | `uuid` | `serde`, and `Uuid` as a value, key or element |
 //! | `im` | persistent sets and maps as lattices, in `lattice::persistent` |
-//! | `proptest`, `quickcheck`, `arbitrary` | generators of operation scripts for the checks in [`laws`] |
+//! | `proptest`, `quickcheck`, `arbitrary` | `laws`, and generators of operation scripts for its checks |
 //!
 //! The crate is `no_std`. It needs `alloc` and atomic compare-and-swap on pointers. It builds for
-//! targets without `std` with the features `derive`, `serde`, `postcard`, `json` and `uuid`;
-//! `.ci/full` checks this. The other features need `std` or an operating system.
+//! targets without `std` with the features `laws`, `derive`, `serde`, `postcard`, `store`,
+//! `documents`, `json` and `uuid`. The other features need `std` or an operating system.
 //! [`clock::SharedHybridClock`] is available only on targets with 64-bit atomics.
 //!
 //! The [`encoding`] module lists the supported serde formats and the types that cannot be
@@ -138,6 +141,15 @@
 #![cfg_attr(not(test), no_std)]
 // On docs.rs items say which feature they need.
 #![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(
+    not(all(feature = "documents", feature = "store")),
+    allow(
+        dead_code,
+        unreachable_pub,
+        unused_imports,
+        reason = "some internals of the core types serve only documents or the store"
+    )
+)]
 #![warn(
     clippy::alloc_instead_of_core,
     clippy::std_instead_of_alloc,
@@ -164,12 +176,14 @@ pub mod delta;
 #[doc(hidden)]
 #[macro_use]
 pub mod derived;
+#[cfg(feature = "documents")]
 mod documents;
 pub mod encoding;
 pub mod flag;
 mod float;
 pub mod iter;
 pub mod lattice;
+#[cfg(feature = "laws")]
 pub mod laws;
 #[cfg(test)]
 mod layout_tests;
@@ -177,29 +191,21 @@ pub mod map;
 mod memory_use;
 pub mod register;
 pub mod set;
+#[cfg(feature = "store")]
 pub mod store;
+#[cfg(feature = "laws")]
 mod traits;
 
 #[cfg(feature = "cluster")]
 use documents::device;
 #[cfg(feature = "json")]
 use documents::doc;
+#[cfg(feature = "documents")]
 #[doc(inline)]
-pub use documents::document;
+pub use documents::{document, merged, sequence};
 #[cfg(feature = "json")]
 #[doc(inline)]
-pub use documents::json;
-#[cfg(feature = "postcard")]
-#[doc(inline)]
-pub use documents::merged;
-#[doc(inline)]
-pub use documents::sequence;
-#[cfg(feature = "json")]
-#[doc(inline)]
-pub use documents::undo;
-#[cfg(feature = "json")]
-#[doc(inline)]
-pub use documents::view;
+pub use documents::{json, undo, view};
 
 /// The example of the README, compiled with the other examples.
 #[cfg(doctest)]
@@ -214,20 +220,15 @@ pub use self::{
     },
     clock::{HybridClock, LamportClock, Timestamp},
     counter::{Counter, PnCounter, ResettableCounter},
-    document::Optional,
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,
     lattice::Lattice,
     map::{LwwMap, LwwReplica, OrMap, RecordMap},
     memory_use::MemoryUse,
     register::{LwwRegister, MvCell, MvRegister, Register},
-    sequence::{List, RecordList, Text, Tree},
     set::{AddWinsSet, GSet, RemoveWinsSet},
 };
 
-#[cfg(feature = "derive")]
-#[doc(inline)]
-pub use self::{causal::Unknown, document::OneOf};
 #[cfg(feature = "json")]
 #[doc(inline)]
 pub use self::{
@@ -235,14 +236,18 @@ pub use self::{
     json::{Json, RecordJson},
     sequence::RichText,
 };
-#[cfg(feature = "postcard")]
+#[cfg(feature = "documents")]
 #[doc(inline)]
 pub use self::{
-    document::Document,
+    document::{Document, Optional},
     merged::{Merge, Merged},
+    sequence::{List, RecordList, Text, Tree},
 };
 #[cfg(feature = "derive")]
-pub use crdt_derive::{Crdt, Lattice, Value};
+pub use crdt_derive::{Lattice, Value};
+#[cfg(all(feature = "derive", feature = "documents"))]
+#[doc(inline)]
+pub use {self::causal::Unknown, self::document::OneOf, crdt_derive::Crdt};
 
 #[doc(hidden)]
 pub use self::compat::*;

@@ -5,9 +5,11 @@
 pub(crate) mod sample;
 #[cfg(feature = "json")]
 pub(crate) mod undo;
+#[cfg(feature = "documents")]
 mod unit;
 #[cfg(feature = "json")]
 pub(crate) mod view;
 
 pub use sample::{Choices, Generate, Sample, SampleEdit};
+#[cfg(feature = "documents")]
 pub use unit::Unit;

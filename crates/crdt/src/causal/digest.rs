@@ -70,14 +70,14 @@ impl Digest {
         &self.context
     }
 
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) fn range_count(&self) -> usize {
         self.live.range_count() + self.context.range_count()
     }
 
     /// Turns some `events` of the summarised state into a delta that equals the whole state for a
     /// replica with the context `known`. Returns `None` if that replica would lack a live event.
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) fn complete<S>(
         &self,
         mut events: super::Causal<S>,

@@ -94,7 +94,7 @@ impl<V> DotFun<V> {
         self.events.retain(|(dot, value)| keep(*dot, value));
     }
 
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.events.iter_mut().map(|(_, value)| value)
     }

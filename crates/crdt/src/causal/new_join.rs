@@ -5,7 +5,7 @@
 //! searches the other places only for the events that it has not found.
 
 use super::{CausalContext, DotStore, Search};
-#[cfg(feature = "postcard")]
+#[cfg(feature = "documents")]
 use {
     super::search::joined_ranges,
     super::{Causal, DotRange, Knows as _},
@@ -34,7 +34,7 @@ impl NewJoin<'_> {
     }
 }
 
-#[cfg(feature = "postcard")]
+#[cfg(feature = "documents")]
 impl<S: DotStore> Causal<S> {
     /// Joins `delta`, none of whose live events is in this state's context.
     pub(crate) fn join_new(&mut self, delta: &Self) {
@@ -85,7 +85,7 @@ impl<S: DotStore> Causal<S> {
     }
 }
 
-#[cfg(all(test, feature = "postcard"))]
+#[cfg(all(test, feature = "documents"))]
 mod tests {
     use alloc::vec::Vec;
 

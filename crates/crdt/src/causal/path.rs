@@ -6,7 +6,7 @@ use core::fmt;
 use core::ops::Deref;
 
 use crate::causal::Dot;
-#[cfg(feature = "postcard")]
+#[cfg(feature = "documents")]
 use crate::causal::inspect::{Finding, Inspection, Outcome};
 use crate::collections::sort::sort_by;
 
@@ -56,15 +56,15 @@ pub struct Paths {
     found: Vec<Path>,
     is_in_whole_state: bool,
     /// If this is set, the search is for `Merged` or unknown fields and fills `findings`.
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) inspection: Option<Inspection>,
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) findings: Vec<Finding>,
 }
 
 impl Paths {
     /// Creates a collector for searching a whole state, which unlike a delta shows what is removed.
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) fn in_whole_state() -> Self {
         Self {
             is_in_whole_state: true,
@@ -80,7 +80,7 @@ impl Paths {
     /// path consists of the segments passed to the [`enter`](Self::enter) calls that are still
     /// running, outermost first.
     pub fn record(&mut self) {
-        #[cfg(feature = "postcard")]
+        #[cfg(feature = "documents")]
         if self.inspection.is_some() {
             return;
         }
@@ -88,7 +88,7 @@ impl Paths {
     }
 
     /// Adds a `Merged` field at the current path.
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) fn record_finding(&mut self, dots: super::CausalContext, outcome: Outcome) {
         let path = self.current.clone();
         self.findings.push(Finding {
@@ -99,7 +99,7 @@ impl Paths {
     }
 
     /// Adds the unknown field or variant with the stored name `name`.
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) fn record_unknown(&mut self, name: &str, dots: super::CausalContext) {
         let name = Segment::Key(name[1..].into());
         self.enter(name, |paths| paths.record_finding(dots, Outcome::Found));

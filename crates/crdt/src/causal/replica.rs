@@ -316,7 +316,7 @@ impl<S: DotStore> CausalReplica<S> {
     }
 
     /// Joins a delta whose live events are all new to this replica.
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     pub(crate) fn join_new(&mut self, delta: &Causal<S>) -> Result<(), IdentityReused> {
         self.check_identity(delta)?;
         self.state.join_new(delta);

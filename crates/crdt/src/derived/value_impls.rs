@@ -141,3 +141,19 @@ macro_rules! __impl_stored_value {
 macro_rules! __impl_stored_value {
     ($($ignored:tt)*) => {};
 }
+
+/// Emits the implementation of `Sample` that it is given.
+#[cfg(feature = "laws")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_sample {
+    ($($implementation:tt)*) => { $($implementation)* };
+}
+
+/// Implements nothing without the `laws` feature.
+#[cfg(not(feature = "laws"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_sample {
+    ($($ignored:tt)*) => {};
+}

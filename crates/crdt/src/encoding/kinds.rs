@@ -4,6 +4,7 @@ use core::fmt;
 
 use crate::causal::{Causal, CausalContext, Digest, Dot, DotFun, DotRange, DotSet};
 use crate::causal::{Frontier, ObjectId, ReadContext, ReplicaId, Report, Stability, VersionVector};
+use crate::causal::{OwnerView, Promises};
 use crate::clock::{HybridClock, LamportClock, Timestamp};
 use crate::codec::envelope::shape::named;
 use crate::codec::envelope::{DOCUMENT_CHUNK, DOCUMENT_FILE, DOCUMENT_MESSAGE, JSON};
@@ -15,9 +16,11 @@ use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::lattice::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use crate::map::{DotMap, LwwMap, Optional, RecordMap};
 use crate::register::{LwwRegister, MvCell, MvRegister, Register, Siblings};
+#[cfg(feature = "documents")]
 use crate::sequence::{Cursor, List, RecordList, Text, Tree};
 use crate::set::{AddWinsSet, LwwSet, RemoveWinsSet, TwoPhaseSet};
-use crate::store::{CausalMap, Closed, Knowledge, Listing, LwwCell, LwwEntry, OwnerView, Promises};
+#[cfg(feature = "store")]
+use crate::store::{CausalMap, Closed, Knowledge, Listing, LwwCell, LwwEntry};
 
 named! {
     "replica id": ReplicaId;
@@ -25,9 +28,14 @@ named! {
     "dot": Dot;
     "dot range": DotRange;
     "timestamp": Timestamp;
+}
+
+#[cfg(feature = "documents")]
+named! {
     "cursor": Cursor;
 }
 
+#[cfg(feature = "store")]
 impl<V: Shape> Shape for LwwEntry<V> {
     const SHAPE: u32 = shape_of("last writer wins entry", &[V::SHAPE]);
 }
@@ -52,23 +60,26 @@ impl<L: Shape> Shape for Packet<L> {
     const SHAPE: u32 = shape_of("packet", &[L::SHAPE]);
 }
 
+/// Takes groups of kinds, each with the feature that has its types. Error messages name all kinds.
 macro_rules! kinds {
-    ($(
+    ($($(#[$feature:meta])? {$(
         $kind:literal $name:ident
         $(<$($parameter:ident $(: $bound:ident $(+ $more:ident)*)?),+>)?;
-    )*) => {
-        $(impl $(<$($parameter: Shape $(+ $bound $(+ $more)*)?),+>)? Enveloped for $name $(<$($parameter),+>)? {
-            const KIND: u16 = $kind;
-        }
+    )*})*) => {
+        $($(#[$feature])? const _: () = {$(
+            impl $(<$($parameter: Shape $(+ $bound $(+ $more)*)?),+>)? Enveloped for $name $(<$($parameter),+>)? {
+                const KIND: u16 = $kind;
+            }
 
-        impl $(<$($parameter: Shape $(+ $bound $(+ $more)*)?),+>)? Shape for $name $(<$($parameter),+>)? {
-            const SHAPE: u32 = shape_of("crdt", &[$kind $($(, $parameter::SHAPE)+)?]);
-            const ALWAYS_DECODES: bool = true $($(&& $parameter::ALWAYS_DECODES)+)?;
-            const IS_PLAIN_DATA: bool = true $($(&& $parameter::IS_PLAIN_DATA)+)?;
-        })*
+            impl $(<$($parameter: Shape $(+ $bound $(+ $more)*)?),+>)? Shape for $name $(<$($parameter),+>)? {
+                const SHAPE: u32 = shape_of("crdt", &[$kind $($(, $parameter::SHAPE)+)?]);
+                const ALWAYS_DECODES: bool = true $($(&& $parameter::ALWAYS_DECODES)+)?;
+                const IS_PLAIN_DATA: bool = true $($(&& $parameter::IS_PLAIN_DATA)+)?;
+            }
+        )*};)*
 
         const KINDS: &[(u16, &str)] = &[
-            $(($kind, stringify!($name)),)*
+            $($(($kind, stringify!($name)),)*)*
             (OPTION, "Option"),
             (JSON, "Json"),
             (MERGED, "Merged"),
@@ -87,55 +98,63 @@ macro_rules! kinds {
 // Stored data contains these kinds, so never change or reuse one. New kinds must be below 0x100.
 // The kinds 0x06 and 0x07 are reserved.
 kinds! {
-    0x01 VersionVector;
-    0x02 CausalContext;
-    0x03 LamportClock;
-    0x04 HybridClock;
-    0x05 Digest;
-    0x10 Knowledge<K>;
-    0x11 CausalMap<K, C>;
-    0x12 Listing<K, C>;
-    0x13 OwnerView;
-    0x14 Promises;
-    0x15 Closed;
-    0x40 DotSet;
-    0x41 DotFun<V>;
-    0x42 DotMap<K, S>;
-    0x43 MvCell<V>;
-    0x44 LwwCell<V>;
-    0x45 AddWinsSet<E>;
-    0x46 RemoveWinsSet<E>;
-    0x47 EnableWinsFlag;
-    0x48 DisableWinsFlag;
-    0x49 ResettableCounter;
-    0x4a Siblings<V>;
-    0x4c RunningTotalCounter;
-    0x4d Register<V>;
-    0x4e Counter;
-    0x4f Text;
-    0x50 List<S>;
-    0x53 RecordList<S>;
-    0x54 RecordMap<K, S>;
-    0x55 Optional<S>;
-    0x58 Tree<S>;
-    0x08 Frontier;
-    0x09 ReadContext<S>;
-    0x0a Gap;
-    0x0b Stability;
-    0x0c Report;
-    0x20 LwwRegister<V: Ord>;
-    0x21 MvRegister<V>;
-    0x22 GCounter;
-    0x23 PnCounter;
-    0x24 SetUnion<T>;
-    0x25 TwoPhaseSet<T>;
-    0x26 LwwMap<K: Ord + Clone, V: Ord + Clone>;
-    0x27 LwwSet<T: Ord + Clone>;
-    0x28 Max<T>;
-    0x29 Min<T>;
-    0x2a Pair<A, B>;
-    0x2b LexicographicPair<A, B>;
-    0x2c MapOf<K, L>;
+    {
+        0x01 VersionVector;
+        0x02 CausalContext;
+        0x03 LamportClock;
+        0x04 HybridClock;
+        0x05 Digest;
+        0x08 Frontier;
+        0x09 ReadContext<S>;
+        0x0a Gap;
+        0x0b Stability;
+        0x0c Report;
+        0x13 OwnerView;
+        0x14 Promises;
+        0x20 LwwRegister<V: Ord>;
+        0x21 MvRegister<V>;
+        0x22 GCounter;
+        0x23 PnCounter;
+        0x24 SetUnion<T>;
+        0x25 TwoPhaseSet<T>;
+        0x26 LwwMap<K: Ord + Clone, V: Ord + Clone>;
+        0x27 LwwSet<T: Ord + Clone>;
+        0x28 Max<T>;
+        0x29 Min<T>;
+        0x2a Pair<A, B>;
+        0x2b LexicographicPair<A, B>;
+        0x2c MapOf<K, L>;
+        0x40 DotSet;
+        0x41 DotFun<V>;
+        0x42 DotMap<K, S>;
+        0x43 MvCell<V>;
+        0x45 AddWinsSet<E>;
+        0x46 RemoveWinsSet<E>;
+        0x47 EnableWinsFlag;
+        0x48 DisableWinsFlag;
+        0x49 ResettableCounter;
+        0x4a Siblings<V>;
+        0x4c RunningTotalCounter;
+        0x4d Register<V>;
+        0x4e Counter;
+        0x54 RecordMap<K, S>;
+        0x55 Optional<S>;
+    }
+    #[cfg(feature = "store")]
+    {
+        0x10 Knowledge<K>;
+        0x11 CausalMap<K, C>;
+        0x12 Listing<K, C>;
+        0x15 Closed;
+        0x44 LwwCell<V>;
+    }
+    #[cfg(feature = "documents")]
+    {
+        0x4f Text;
+        0x50 List<S>;
+        0x53 RecordList<S>;
+        0x58 Tree<S>;
+    }
 }
 
 /// The kinds of standard library types, which `KINDS` also lists.

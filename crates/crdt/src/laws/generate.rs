@@ -73,7 +73,7 @@ impl<T: Generate> Subject for Generated<T> {
 
     fn expected(_: &History<'_, Choice>) {}
 
-    #[cfg(feature = "postcard")]
+    #[cfg(feature = "documents")]
     fn check_state(state: &Causal<T>) -> Result<(), LawViolation> {
         match crate::causal::inspect::find_violation(state.store()) {
             None => Ok(()),
@@ -191,7 +191,7 @@ impl<E: Sample + Clone + Ord + Debug + Hash> Generate for RemoveWinsSet<E> {
 
 impl<K, S> Generate for DotMap<K, S>
 where
-    K: Sample + Clone + Ord + Debug + core::fmt::Display + Hash,
+    K: Sample + Clone + Ord + Debug + Display + Hash,
     S: Generate,
 {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {

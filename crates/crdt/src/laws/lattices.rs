@@ -62,6 +62,7 @@ lattices! {
         it.record(replica, Promise { time, counter });
 }
 
+#[cfg(feature = "store")]
 mod store;
 
 #[cfg(feature = "im")]
