@@ -11,7 +11,6 @@ pub(crate) mod doc;
 pub mod document;
 #[cfg(feature = "json")]
 pub mod json;
-#[cfg(feature = "postcard")]
 pub mod merged;
 pub mod sequence;
 #[cfg(feature = "json")]

@@ -5,9 +5,7 @@
 //! generated code that requires a trait of a field's type unconditionally, so a wrong type causes
 //! one compile error.
 
-#[cfg(feature = "postcard")]
 mod added;
-#[cfg(feature = "serde")]
 mod fragments;
 mod impls;
 pub mod store;
@@ -16,7 +14,6 @@ pub mod undo;
 mod unknown;
 #[cfg(feature = "json")]
 pub mod view;
-#[cfg(feature = "serde")]
 pub mod wire;
 
 use core::fmt::{Debug, Display};
@@ -29,7 +26,6 @@ pub use crate::document::one_of::{Enum, project_variant, select};
 pub use impls::impl_view;
 
 /// The envelope kind of every derived struct.
-#[cfg(feature = "postcard")]
 pub const KIND: u16 = crate::codec::envelope::STRUCT;
 
 /// A struct with `#[derive(Crdt)]`.

@@ -100,41 +100,29 @@
 //! the data would remove it from every device. Its own edits still arrive, and it catches up after
 //! an upgrade.
 
-#[cfg(feature = "postcard")]
 pub(crate) mod chunks;
 #[cfg(feature = "cluster")]
 #[path = "device/exports.rs"]
 pub mod cluster;
-#[cfg(feature = "postcard")]
 pub(crate) mod error;
 #[cfg(feature = "json")]
 pub(crate) mod follower;
-#[cfg(feature = "postcard")]
 pub(crate) mod format;
-#[cfg(feature = "postcard")]
 pub(crate) mod fragments;
-#[cfg(feature = "postcard")]
 pub(crate) mod frame;
-#[cfg(feature = "postcard")]
 pub(crate) mod handle;
-#[cfg(feature = "postcard")]
 pub(crate) mod incoming;
-#[cfg(feature = "postcard")]
 mod log;
 #[cfg(feature = "derive")]
 pub(crate) mod one_of;
-#[cfg(feature = "postcard")]
 mod sizes;
-#[cfg(feature = "postcard")]
 pub(crate) mod sketch;
-#[cfg(feature = "postcard")]
 mod sync;
 #[cfg(feature = "json")]
 pub(crate) mod template;
 #[cfg(feature = "json")]
 pub(crate) mod versions;
 
-#[cfg(feature = "postcard")]
 pub use self::{
     chunks::{Chunk, SavePoint},
     error::DocumentError,
@@ -144,7 +132,6 @@ pub use self::{
 };
 pub use crate::causal::Crdt;
 pub use crate::causal::path::{Path, Paths, Segment};
-#[cfg(feature = "postcard")]
 pub use crate::codec::Format;
 pub use crate::map::optional::Optional;
 #[cfg(feature = "derive")]

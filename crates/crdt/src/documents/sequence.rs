@@ -44,7 +44,6 @@ mod run;
 mod runs;
 mod text;
 mod tree;
-#[cfg(feature = "serde")]
 mod wire;
 
 pub use crate::traits::Unit;

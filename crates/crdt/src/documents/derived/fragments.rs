@@ -13,7 +13,6 @@ use crate::codec::wire::{Allowance, charged};
 pub(super) struct Fragments {
     pub(super) list: Vec<Fragment>,
     pub(super) live: CausalContext,
-    #[cfg_attr(not(feature = "postcard"), expect(dead_code, reason = "for `added`"))]
     pub(super) allowance: Allowance,
 }
 

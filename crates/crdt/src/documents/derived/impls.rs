@@ -199,7 +199,6 @@ macro_rules! __impl_generate {
 
 /// Implements `Serialize` and `Deserialize`. `write` and `read` are functions of `wire`, and
 /// `Deserialize` is the bound that they need.
-#[cfg(feature = "serde")]
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __impl_serde {
@@ -281,20 +280,11 @@ macro_rules! __impl_serde {
     };
 }
 
-/// Implements nothing without the `serde` feature.
-#[cfg(not(feature = "serde"))]
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __impl_serde {
-    ($($ignored:tt)*) => {};
-}
-
 /// Implements `Shape` and `Enveloped`.
 ///
 /// The shape covers the stored name and the type parameters. It leaves out the fields, so that
 /// fields can be added; each stored field carries its own shape. The types of the fields follow if
 /// the struct decodes whenever they do.
-#[cfg(feature = "postcard")]
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __impl_shape {
@@ -329,14 +319,6 @@ macro_rules! __impl_shape {
             const KIND: u16 = $crate::derived::KIND;
         }
     };
-}
-
-/// Implements nothing without the `postcard` feature.
-#[cfg(not(feature = "postcard"))]
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __impl_shape {
-    ($($ignored:tt)*) => {};
 }
 
 /// Implements `View` and `Undo`.

@@ -8,21 +8,18 @@ impl Generate for Unknown {
 }
 
 /// Writes nothing, because the enclosing struct writes the unknown fields among its own.
-#[cfg(feature = "serde")]
 impl serde::Serialize for Unknown {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_unit()
     }
 }
 
-#[cfg(feature = "serde")]
 impl<'de> serde::Deserialize<'de> for Unknown {
     fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         <()>::deserialize(from).map(|()| Self::default())
     }
 }
 
-#[cfg(feature = "postcard")]
 impl crate::codec::Shape for Unknown {
     const SHAPE: u32 = crate::codec::shape_of("unknown", &[]);
     // A decoder does not look into the fragments.

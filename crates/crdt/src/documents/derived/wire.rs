@@ -17,7 +17,6 @@ use core::marker::PhantomData;
 use serde::de::{self, DeserializeSeed, Error as _, Visitor};
 use smallvec::SmallVec;
 
-#[cfg(feature = "postcard")]
 pub use super::added::{read_added, write_added};
 pub use serde::de::{DeserializeOwned, MapAccess};
 pub use serde::ser::SerializeMap;
@@ -41,7 +40,6 @@ const MAX_NAME_BYTES: usize = 512;
 #[derive(Debug)]
 pub struct Probe<T>(PhantomData<T>);
 
-#[cfg(feature = "postcard")]
 impl<T: crate::codec::Shape> Probe<T> {
     /// The fingerprint of the serialised form of `T`.
     pub const SHAPE: Option<u32> = Some(T::SHAPE);

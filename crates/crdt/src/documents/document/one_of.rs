@@ -8,7 +8,6 @@ use super::{Crdt, Paths};
 use crate::causal::contents::wants_contents;
 use crate::causal::edit::project;
 use crate::causal::{CausalContext, Clear, Edit, forward_store, remove_observed};
-#[cfg(feature = "postcard")]
 use crate::codec::{Enveloped, Shape};
 use crate::register::Register;
 use crate::traits::{Choices, Generate};
@@ -144,7 +143,6 @@ impl<E: Enum> Clear for OneOf<E> {}
 
 impl<E: Enum> Crdt for OneOf<E> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        #[cfg(feature = "postcard")]
         if let Some(crate::causal::inspect::Inspection::Unknown(_)) = paths.inspection {
             for (dot, (_, name)) in self.store.0.writes.iter() {
                 if dots.contains(dot) && Self::index_of(name).is_none() {
@@ -212,17 +210,14 @@ impl<E: Enum> fmt::Debug for OneOf<E> {
     }
 }
 
-#[cfg(feature = "postcard")]
 impl<E: Enum<Fields: Shape>> Shape for OneOf<E> {
     const SHAPE: u32 = crate::codec::shape_of("one of", &[<E::Fields as Shape>::SHAPE]);
 }
 
-#[cfg(feature = "postcard")]
 impl<E: Enum<Fields: Shape>> Enveloped for OneOf<E> {
     const KIND: u16 = crate::codec::envelope::ONE_OF;
 }
 
-#[cfg(feature = "serde")]
 mod wire {
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -4,8 +4,9 @@ use crate::causal::Dot;
 use crate::traits::{Choices, Sample};
 
 /// The neighbouring character to which a [`Cursor`] is attached.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 #[non_exhaustive]
 pub enum Bias {
     /// The preceding character, or the start of the text. Text inserted at the cursor appears
@@ -37,8 +38,9 @@ pub enum Bias {
 /// # Ok::<(), crdt::sequence::PositionError>(())
 /// ```
 #[doc(alias("relative position", "sticky index"))]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub struct Cursor {
     /// `None` at an end of the text.
     pub(super) character: Option<Dot>,

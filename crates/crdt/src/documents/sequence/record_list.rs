@@ -36,8 +36,8 @@ use crate::traits::{Choices, Generate};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "remove-wins list")]
-#[derive(Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
+#[derive(Clone, PartialEq, Eq, Hash, serde::Serialize)]
+#[serde(transparent)]
 pub struct RecordList<T> {
     list: List<T>,
 }
@@ -122,7 +122,6 @@ impl<T> Default for RecordList<T> {
     }
 }
 
-#[cfg(feature = "serde")]
 impl<'de, T: Crdt + serde::Deserialize<'de>> serde::Deserialize<'de> for RecordList<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let list = List::deserialize(deserializer)?.with_removal_winning(true);

@@ -171,7 +171,6 @@ impl Head {
     }
 
     /// Returns the events of the nodes at the given offsets.
-    #[cfg(feature = "serde")]
     pub(super) const fn slice_nodes(&self, offsets: (u16, u16)) -> Self {
         self.slice(self.kind.mirror(self.len, offsets))
     }

@@ -31,7 +31,6 @@ use super::{PositionError, Text};
 use crate::causal::contents::{Shown, wants_contents};
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun};
 use crate::causal::{DotSet, DotStore, Knows, Paths, Segment, Stable, forward_store};
-#[cfg(feature = "serde")]
 use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
 use crate::map::DotMap;
@@ -198,7 +197,6 @@ impl<T> Tree<T> {
         (self.index).get_or_make(|| Index::build(&self.store.0, &mut self.present()))
     }
 
-    #[cfg(feature = "serde")]
     fn validate_ids(&self) -> Result<(), InvalidBytes> {
         let ((_, registers), nodes) = &self.store;
         let placements = registers.values().flat_map(DotFun::values);
@@ -318,7 +316,6 @@ impl<T: fmt::Debug> fmt::Debug for Tree<T> {
     }
 }
 
-#[cfg(feature = "serde")]
 impl<T: serde::Serialize> serde::Serialize for Tree<T> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use crate::codec::wire::History;
@@ -330,7 +327,6 @@ impl<T: serde::Serialize> serde::Serialize for Tree<T> {
     }
 }
 
-#[cfg(feature = "serde")]
 impl<'de, T: DotStore + serde::Deserialize<'de>> serde::Deserialize<'de> for Tree<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let tree = Self::new(serde::Deserialize::deserialize(deserializer)?);

@@ -29,7 +29,6 @@ impl Form {
     }
 
     /// Returns the order if the events are regular. Keeps no order that it has to build.
-    #[cfg(feature = "serde")]
     pub(in crate::documents::sequence) fn regular_order(&self) -> Option<Cow<'_, Order>> {
         let order = match self {
             // The irregular events may be obsolete by now.

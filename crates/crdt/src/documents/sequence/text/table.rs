@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use crate::causal::dot_store::digest_of_range;
 use crate::causal::{Dot, DotRange};
 use crate::collections::lazy::Lazy;
-#[cfg(feature = "serde")]
 use crate::collections::sort::sort_unstable_by_key;
 use crate::collections::tight::{GROWTH, insert_at};
 use crate::sequence::order::blocks::{Blocks, Id, block_start};
@@ -40,7 +39,6 @@ impl Table {
     }
 
     /// Creates a table from the unsorted events of each block, unless a dot occurs twice.
-    #[cfg(feature = "serde")]
     pub(in crate::documents::sequence) fn new(
         blocks: &Blocks,
         mut entries: Vec<Vec<Entry>>,

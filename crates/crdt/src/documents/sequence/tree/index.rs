@@ -9,22 +9,24 @@ use crate::causal::{Dot, DotFun};
 use crate::collections::sort::{sort_by_key, sort_unstable_by_key};
 use crate::sequence::Text;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub(super) struct Position {
     pub(super) parent: Option<Dot>,
     pub(super) slot: Dot,
 }
 
 /// The payload of an insertion or move.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub(super) struct Placement {
     /// Orders the placements of one node.
-    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
+    #[serde(with = "crate::codec::wire::number")]
     pub(super) time: u64,
     /// The time at which the node got this parent. It orders the nodes of a cycle.
-    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
+    #[serde(with = "crate::codec::wire::number")]
     pub(super) since: u64,
     pub(super) target: Position,
     /// The position under the previous parent, or under the grandparent if there was none.
