@@ -16,8 +16,6 @@
 //! | a [`Crdt`](trait@crate::Crdt) type that is never saved | [`check`] | the laws of `check_document`, except saving, sync, patches and undo |
 //! | two or three states | [`check_lattice`], [`check_delta`], [`check_difference`], [`check_least_difference`] | the laws, on those states |
 //! | two states and an encoding | [`check_canonical`] | round trips, and that each state has one encoding |
-//! | a [`Subject`] | [`check_script`] on generated [`Script`]s | the specification and all laws, on the states that a script reaches |
-//! | a [`Subject`] | [`check_small_scope`] | the specification and all laws, on every state reachable with a few changes |
 //!
 //! A [`Script`] is a sequence of changes and message deliveries on a few replicas. The kit reaches
 //! states by running operations, never by filling fields with random data. Random fields would
@@ -92,15 +90,13 @@ use alloc::vec::Vec;
 pub use crdt_derive::Sample;
 #[cfg(feature = "json")]
 pub use document::{check_document, check_document_script};
-pub use generate::{Generated, check};
+pub use generate::check;
 #[cfg(feature = "json")]
 pub use growth::check_growth;
 pub use harness::{Delivery, Harness, Summary};
 pub use history::{Event, History};
 pub use script::{Script, Step};
-pub use small_scope::{SmallScope, check_small_scope};
-pub use subject::driver::{check_and_shrink, check_script, reached_states};
-pub use subject::{Choice, Subject};
+pub use subject::Choice;
 #[cfg(feature = "json")]
 pub use template::check_template_upgrade;
 #[cfg(feature = "json")]
@@ -109,6 +105,15 @@ pub use upgrade::{check_upgrade, check_upgrade_script};
 pub use versions::{check_versions, check_versions_script};
 pub use violation::LawViolation;
 pub(crate) use violation::check_equal;
+
+// The checks of this crate's own types, which any release may change.
+#[doc(hidden)]
+pub use {
+    generate::Generated,
+    small_scope::{SmallScope, check_small_scope},
+    subject::Subject,
+    subject::driver::{check_and_shrink, check_script, reached_states},
+};
 
 /// Only for the other crates of this project. Any release may change it.
 #[cfg(feature = "cluster")]
@@ -301,12 +306,9 @@ pub fn check_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViolation>
 /// already has.
 ///
 /// Specifically, `a.difference(b)` must not change if `b` is first joined into `a`. This law
-/// applies to types that have a unique smallest difference, as most do; see
-/// [`Subject::DIFFERENCE_IS_LEAST`].
+/// applies to types that have a unique smallest difference, as most do.
 ///
-/// Two states are not enough to show that no smaller delta would work. [`check_script`] and
-/// [`check_small_scope`] run this check and also compare the difference with the other states that
-/// they reach.
+/// Two states are not enough to show that no smaller delta would work.
 ///
 /// # Errors
 /// The first violated law.
@@ -326,8 +328,7 @@ pub fn check_least_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViol
 ///
 /// Each state must decode to an equal state, which must encode to the same bytes again. The two
 /// states must have the same bytes if and only if they are equal. For a useful test, pass equal
-/// states that were built in different ways, such as the final states returned by
-/// [`reached_states`].
+/// states that were built in different ways.
 ///
 /// # Errors
 /// The first violated law.

@@ -20,9 +20,6 @@ use crate::set::{AddWinsSet, RemoveWinsSet};
 /// Checks the lattice, delta and convergence laws for `T` on 64 fixed [`Script`]s (sequences of
 /// changes and message deliveries) of 24 steps each.
 ///
-/// For more cases, pass [`Generated<T>`] to [`check_script`] with scripts from
-/// your test framework.
-///
 /// ```
 /// use crdt::{AddWinsSet, OrMap};
 ///

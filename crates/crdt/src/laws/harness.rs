@@ -239,8 +239,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     ///
     /// The harness checks this only on causally consistent histories, in which [`History::sees`] is
     /// transitive. `expected` can therefore assume causal delivery, even if the type's deltas
-    /// arrive out of order. To also check operations that a replica performs while it lacks an
-    /// earlier delta, use a [`Subject`](super::Subject).
+    /// arrive out of order.
     pub fn specification<V: PartialEq + Debug>(
         mut self,
         value: impl Fn(&T) -> V + 'static,

@@ -145,9 +145,7 @@ impl<'a, O> History<'a, O> {
     /// Two events are concurrent if neither sees the other.
     ///
     /// A replica sees an event once it has received the event's delta, or a state or later delta
-    /// that includes that delta. The relation is transitive under a [`Harness`](super::Harness), but
-    /// not under a [`Subject`](super::Subject): if deltas are reordered, a replica can see an event
-    /// without seeing everything that the event's author had seen.
+    /// that includes that delta. The relation is transitive under a [`Harness`](super::Harness).
     #[doc(alias = "visibility")]
     pub const fn sees(&self, later: &Event<O>, earlier: &Event<O>) -> bool {
         later.seen.contains(earlier.index)

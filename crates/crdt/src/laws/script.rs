@@ -12,10 +12,9 @@ pub(super) const MAX_REPLICAS: usize = 5;
 /// One step of a [`Script`].
 ///
 /// Replicas and deltas are indexed from 0, modulo the number that exist. The replica at index 0
-/// has `ReplicaId(1)`.
-/// [`Subject::op`](crate::laws::Subject::op) converts the `what` and `which` of a change into an
-/// operation. Any numbers therefore form a valid step, and any subsequence of a script is a valid
-/// script. This lets test frameworks shrink a failing script.
+/// has `ReplicaId(1)`. A check converts the `what` and `which` of a change into an operation. Any
+/// numbers therefore form a valid step, and any subsequence of a script is a valid script. This
+/// lets test frameworks shrink a failing script.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Step {

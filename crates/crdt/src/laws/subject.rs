@@ -11,7 +11,7 @@ use crate::lattice::Difference;
 use crate::laws::History;
 use crate::traits::{Choices, Sample};
 
-/// The generated input from which [`Subject::op`] builds an operation.
+/// The generated input from which a check builds an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Choice {
     /// Selects the kind of operation.
