@@ -147,7 +147,9 @@
         dead_code,
         unreachable_pub,
         unused_imports,
-        reason = "some internals of the core types serve only documents or the store"
+        rustdoc::broken_intra_doc_links,
+        rustdoc::private_intra_doc_links,
+        reason = "some internals and links of the core types serve only documents or the store"
     )
 )]
 #![warn(
@@ -223,7 +225,7 @@ pub use self::{
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,
     lattice::Lattice,
-    map::{LwwMap, LwwReplica, OrMap, RecordMap},
+    map::{LwwMap, LwwReplica, Optional, OrMap, RecordMap},
     memory_use::MemoryUse,
     register::{LwwRegister, MvCell, MvRegister, Register},
     set::{AddWinsSet, GSet, RemoveWinsSet},
@@ -239,7 +241,7 @@ pub use self::{
 #[cfg(feature = "documents")]
 #[doc(inline)]
 pub use self::{
-    document::{Document, Optional},
+    document::Document,
     merged::{Merge, Merged},
     sequence::{List, RecordList, Text, Tree},
 };

@@ -29,5 +29,5 @@ pub(crate) mod undo;
 pub use dot_map::{DotMap, OrMap};
 pub use lww_map::replica::{LwwChanges, LwwMessage, LwwReplica, LwwReplicaError};
 pub use lww_map::{Behind, LwwMap};
-pub(crate) use optional::Optional;
+pub use optional::Optional;
 pub use record_map::RecordMap;
