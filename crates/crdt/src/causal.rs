@@ -99,6 +99,7 @@ pub(crate) mod remove_wins;
 mod replica;
 pub(crate) mod search;
 mod stable;
+#[cfg(feature = "documents")]
 pub(crate) mod unknown;
 pub(crate) mod value_index;
 pub(crate) mod version_vector;
@@ -124,6 +125,7 @@ pub use read_context::{ReadContext, ReadContextError};
 pub(crate) use remove_wins::RemoveWins;
 pub use replica::{CausalReplica, IdentityReused, ObjectId};
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
+#[cfg(feature = "documents")]
 pub use unknown::Unknown;
 pub use version_vector::VersionVector;
 pub use watermark::{HeldBack, OwnerView, Promise, Promises};

@@ -3,7 +3,9 @@
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use super::{CausalContext, Cell, DotFun, DotSet, Paths, Segment, Unknown};
+#[cfg(feature = "documents")]
+use super::Unknown;
+use super::{CausalContext, Cell, DotFun, DotSet, Paths, Segment};
 use crate::causal::search::has_any;
 
 /// A causal type that can be a document, a field of a struct, a value of a map or an item of a
@@ -31,11 +33,13 @@ pub trait Crdt: Cell {
     }
 
     /// Lets a derived struct find its [`Unknown`] field, whatever the name of its type is.
+    #[cfg(feature = "documents")]
     #[doc(hidden)]
     fn __unknown(&self) -> Option<&Unknown> {
         None
     }
 
+    #[cfg(feature = "documents")]
     #[doc(hidden)]
     fn __unknown_mut(&mut self) -> Option<&mut Unknown> {
         None

@@ -277,7 +277,6 @@ impl Cell for Unknown {
 
 impl Crdt for Unknown {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        #[cfg(feature = "documents")]
         if let Some(super::inspect::Inspection::Unknown(select)) = paths.inspection {
             for field in self.fields.iter().filter(|it| it.live.intersects(dots)) {
                 paths.record_unknown(&field.key.name, select(field, dots));
