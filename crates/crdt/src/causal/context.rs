@@ -368,12 +368,16 @@ impl PartialOrd for CausalContext {
 impl FromIterator<Dot> for CausalContext {
     /// Builds a context from `n` dots in O(n log n), or in O(n) if they are in ascending order.
     fn from_iter<I: IntoIterator<Item = Dot>>(iter: I) -> Self {
-        let mut dots: Vec<Dot> = iter.into_iter().collect();
-        sort_unstable_by_key(&mut dots, |it| *it);
-        let mut context = Self::default();
-        context.extend(dots);
-        context
+        of_dots(iter.into_iter().collect())
     }
+}
+
+// This function is not generic, so its sort is compiled once for all iterators.
+fn of_dots(mut dots: Vec<Dot>) -> CausalContext {
+    sort_unstable_by_key(&mut dots, |it| *it);
+    let mut context = CausalContext::default();
+    context.extend(dots);
+    context
 }
 
 impl FromIterator<DotRange> for CausalContext {

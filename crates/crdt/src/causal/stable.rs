@@ -313,9 +313,9 @@ impl Difference for Stability {
             };
             Some((*member, news))
         });
-        Self {
-            reports: news.collect(),
-        }
+        let mut difference = Self::default();
+        difference.reports.extend(news);
+        difference
     }
 }
 

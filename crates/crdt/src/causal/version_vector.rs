@@ -333,12 +333,17 @@ impl FromIterator<(ReplicaId, u64)> for VersionVector {
         let mut entries: SmallVec<[Entry; INLINE]> = iter.into_iter().collect();
         entries.retain(|entry| entry.1 > 0);
         if !entries.is_sorted_by(|a, b| a.0 < b.0) {
-            // The highest counter of a replica comes first and is kept.
-            entries.sort_unstable_by_key(|entry| (entry.0, core::cmp::Reverse(entry.1)));
+            sort_highest_first(&mut entries);
             entries.dedup_by_key(|entry| entry.0);
         }
         Self::of_ascending(&entries)
     }
+}
+
+/// Sorts by replica, with the highest counter of each first. This function is not generic, so the
+/// sort is compiled once for all iterators.
+fn sort_highest_first(entries: &mut [Entry]) {
+    entries.sort_unstable_by_key(|entry| (entry.0, core::cmp::Reverse(entry.1)));
 }
 
 /// Raises each replica's counter to at least the given one.

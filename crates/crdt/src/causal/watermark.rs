@@ -344,9 +344,9 @@ impl Difference for Promises {
     fn difference(&self, other: &Self) -> Self {
         let higher =
             |(replica, promise): &(ReplicaId, Promise)| other.of(*replica) < Some(*promise);
-        Self {
-            by_replica: self.iter().filter(higher).collect(),
-        }
+        let mut news = Self::default();
+        news.by_replica.extend(self.iter().filter(higher));
+        news
     }
 }
 

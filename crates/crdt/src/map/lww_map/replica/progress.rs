@@ -37,15 +37,17 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(id: u16, members: BTreeSet<u16>, group: Option<u64>) -> Self {
-        let others = members.iter().filter(|member| **member != id);
-        let others = others.map(|member| (writer(*member), Promises::default()));
+        let mut others = BTreeMap::new();
+        for member in members.iter().filter(|member| **member != id) {
+            others.insert(writer(*member), Promises::default());
+        }
         Self {
             id,
             group,
             has_checksum: true,
             view: OwnerView::default(),
             own: Promises::default(),
-            others: others.collect(),
+            others,
             members,
         }
     }
