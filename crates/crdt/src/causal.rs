@@ -30,7 +30,7 @@
 //! let delta = here.change(|photos| photos.update("beach".into(), |tags| tags.add("sun".into())));
 //! there.join(&delta)?;
 //! assert_eq!(here.state(), there.state());
-//! # Ok::<(), crdt::IdentityReused>(())
+//! # Ok::<(), crdt::causal::IdentityReused>(())
 //! ```
 //!
 //! Three kinds of mutating methods return no delta:
@@ -65,7 +65,7 @@
 //!   states that no replica can have produced.
 //!
 //! [`AddWinsSet`]: crate::AddWinsSet
-//! [`GCounter`]: crate::GCounter
+//! [`GCounter`]: crate::counter::GCounter
 //! [`LwwRegister`]: crate::LwwRegister
 
 mod cell;
@@ -155,7 +155,7 @@ use crate::lattice::{Difference, Lattice};
 /// | [`EnableWinsFlag`](crate::EnableWinsFlag), [`DisableWinsFlag`](crate::DisableWinsFlag) | a flag |
 /// | [`AddWinsSet`](crate::AddWinsSet), [`RemoveWinsSet`](crate::RemoveWinsSet) | a set |
 /// | [`ResettableCounter`](crate::ResettableCounter) | a counter that can be reset and nested |
-/// | [`RunningTotalCounter`](crate::RunningTotalCounter) | a resettable counter with one total per writer |
+/// | [`RunningTotalCounter`](crate::counter::RunningTotalCounter) | a resettable counter with one total per writer |
 /// | [`MvCell`](crate::MvCell) | a register that keeps concurrent values |
 /// | [`OrMap`](crate::OrMap) | a map of any of these stores, including maps |
 ///
@@ -173,7 +173,7 @@ use crate::lattice::{Difference, Lattice};
 ///
 /// **Deltas must not be lost.** A replica that skips one of a peer's deltas can expose a state that
 /// the peer never had. Comparing contexts does not always reveal the loss, because a removal
-/// generates no dot. Send deltas through a [`DeltaBuffer`](crate::DeltaBuffer), or compare
+/// generates no dot. Send deltas through a [`DeltaBuffer`](crate::delta::DeltaBuffer), or compare
 /// [`Digest`]s periodically.
 ///
 /// ```
@@ -191,12 +191,12 @@ use crate::lattice::{Difference, Lattice};
 /// laptop.join(&removed)?;
 /// assert_eq!(phone.state(), laptop.state());
 /// assert!(phone.contains("milk"), "the remove had not seen the second add");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// **When not to use it.** Data that only grows needs no dots: a [`GSet`](crate::GSet) or a
-/// [`GCounter`](crate::GCounter) is smaller. For millions of keys that are read and written
-/// individually, use [`MapReplica`](crate::MapReplica).
+/// [`GCounter`](crate::counter::GCounter) is smaller. For millions of keys that are read and
+/// written individually, use [`MapReplica`](crate::store::MapReplica).
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 4 and 7.
 #[doc(alias("causal CRDT", "dot kernel"))]
@@ -241,7 +241,7 @@ impl<S: DotStore> Causal<S> {
     /// The result is the smallest delta that brings the peer to the join of both states. It is
     /// computed by subtracting dot ranges, in time linear in the number of live events and ranges.
     ///
-    /// For an [`LwwCell`](crate::LwwCell), the delta can be larger than the result of
+    /// For an [`LwwCell`](crate::store::LwwCell), the delta can be larger than the result of
     /// [`difference`](Difference::difference), because a digest contains no timestamps. If the peer
     /// stores a write that has been overwritten in this state, this delta always includes that
     /// write's dot, so that the peer removes the write. `difference` can compare timestamps, and
@@ -398,7 +398,8 @@ mod wire {
 
 #[cfg(test)]
 mod tests {
-    use crate::{Causal, CausalContext, Dot, DotSet, ReplicaId};
+    use crate::causal::DotSet;
+    use crate::{Causal, CausalContext, Dot, ReplicaId};
 
     #[test]
     fn debug_output_names_the_store_and_the_context() {

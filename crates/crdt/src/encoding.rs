@@ -23,8 +23,8 @@
 //!   the readable form, and can decode with wrong replica IDs and counters. To recover it, decode
 //!   it into a plain struct without the attribute and encode it again.
 //! - Binary formats with a single `null` decode `Some` of an empty [`LwwRegister`] as `None`.
-//! - [`RunningTotalCounter`](crate::RunningTotalCounter) writes its totals as plain `i128` numbers
-//!   in every format, and cannot be decoded under those three attributes.
+//! - [`RunningTotalCounter`](crate::counter::RunningTotalCounter) writes its totals as plain `i128`
+//!   numbers in every format, and cannot be decoded under those three attributes.
 //! - `Cbor` and the types that derive `Value` can use those attributes inside, in every format.
 //!   Under such an attribute of a plain serde type, CBOR and MessagePack cannot decode them.
 //! - Only `decode` limits how deeply recursive types may nest. With another decoder, use that
@@ -37,29 +37,29 @@
 //!   the same replica ID or reuse the same sequence numbers. Persist their states instead.
 //! - [`Stable`] and [`Horizon`] prove that a purge is safe. A value decoded from bytes would prove
 //!   nothing.
-//! - For an [`EventLog`], persist the entries that [`iter`](crate::EventLog::iter) returns.
+//! - For an [`EventLog`], persist the entries that [`iter`](crate::store::EventLog::iter) returns.
 //!   [`MapReplica::restore`] validates them.
 //! - For a [`SharedHybridClock`], persist its
-//!   [`snapshot`](crate::SharedHybridClock::snapshot).
+//!   [`snapshot`](crate::clock::SharedHybridClock::snapshot).
 //! - [`Edit`], [`Events`], [`Known`], [`Received`] and [`Accepted`] are temporary views of other
 //!   data.
 //! - Most errors concern only the local caller. Errors that are sent to a peer or a client can be
 //!   serialised.
 //!
-//! [`Accepted`]: crate::Accepted
+//! [`Accepted`]: crate::delta::Accepted
 //! [`CausalReplica`]: crate::CausalReplica
-//! [`DeltaBuffer`]: crate::DeltaBuffer
+//! [`DeltaBuffer`]: crate::delta::DeltaBuffer
 //! [`Edit`]: crate::Edit
-//! [`EventLog`]: crate::EventLog
-//! [`Events`]: crate::Events
-//! [`Horizon`]: crate::Horizon
-//! [`Known`]: crate::Known
+//! [`EventLog`]: crate::store::EventLog
+//! [`Events`]: crate::causal::Events
+//! [`Horizon`]: crate::causal::Horizon
+//! [`Known`]: crate::store::Known
 //! [`LwwRegister`]: crate::LwwRegister
-//! [`MapReplica`]: crate::MapReplica
-//! [`MapReplica::restore`]: crate::MapReplica::restore
-//! [`Received`]: crate::Received
-//! [`SharedHybridClock`]: crate::SharedHybridClock
-//! [`Stable`]: crate::Stable
+//! [`MapReplica`]: crate::store::MapReplica
+//! [`MapReplica::restore`]: crate::store::MapReplica::restore
+//! [`Received`]: crate::delta::Received
+//! [`SharedHybridClock`]: crate::clock::SharedHybridClock
+//! [`Stable`]: crate::causal::Stable
 
 #[cfg(feature = "postcard")]
 mod kinds;

@@ -102,11 +102,11 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
 /// difference is the join of the parts of `self` that `other` lacks. Two kinds of type discard data
 /// that such a decomposition would need, so their guarantee is weaker:
 ///
-/// - For an [`LwwCell`](crate::LwwCell), alone or in any map, the difference is minimal (nothing
-///   can be left out of it), but there may be no unique smallest difference.
-/// - For an [`LwwMap`](crate::LwwMap) or [`LwwSet`](crate::LwwSet) that has purged tombstones, the
-///   difference contains every entry with a timestamp in the purged range if `other` has not purged
-///   as far, even the entries that `other` already has.
+/// - For an [`LwwCell`](crate::store::LwwCell), alone or in any map, the difference is minimal
+///   (nothing can be left out of it), but there may be no unique smallest difference.
+/// - For an [`LwwMap`](crate::LwwMap) or [`LwwSet`](crate::set::LwwSet) that has purged tombstones,
+///   the difference contains every entry with a timestamp in the purged range if `other` has not
+///   purged as far, even the entries that `other` already has.
 ///
 /// ```
 /// use crdt::causal::VersionVector;

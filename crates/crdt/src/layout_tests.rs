@@ -16,7 +16,6 @@ fn modules_import_only_from_lower_modules() {
         // Tools for all data types.
         &[
             "iter",
-            "compat",
             "encoding",
             "documents/document",
             "documents/device",

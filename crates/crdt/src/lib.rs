@@ -171,7 +171,6 @@ pub mod causal;
 pub mod clock;
 mod codec;
 mod collections;
-mod compat;
 pub mod counter;
 pub mod delta;
 #[cfg(feature = "derive")]
@@ -224,13 +223,16 @@ pub use self::{
     counter::{Counter, PnCounter, ResettableCounter},
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,
-    lattice::Lattice,
+    lattice::{Difference, Lattice, Max, Min},
     map::{LwwMap, LwwReplica, Optional, OrMap, RecordMap},
     memory_use::MemoryUse,
     register::{LwwRegister, MvCell, MvRegister, Register},
     set::{AddWinsSet, GSet, RemoveWinsSet},
 };
 
+#[cfg(feature = "postcard")]
+#[doc(inline)]
+pub use self::encoding::{EnvelopeError, decode, encode};
 #[cfg(feature = "json")]
 #[doc(inline)]
 pub use self::{
@@ -250,6 +252,3 @@ pub use crdt_derive::{Lattice, Value};
 #[cfg(all(feature = "derive", feature = "documents"))]
 #[doc(inline)]
 pub use {self::causal::Unknown, self::document::OneOf, crdt_derive::Crdt};
-
-#[doc(hidden)]
-pub use self::compat::*;

@@ -14,7 +14,7 @@
 //! or nest it in a struct, list or map, where it shares the context of the enclosing object.
 //!
 //! [`Causal`]: crate::Causal
-//! [`MapReplica`]: crate::MapReplica
+//! [`MapReplica`]: crate::store::MapReplica
 //! [`Optional`]: crate::Optional
 //! [`RecordList`]: crate::RecordList
 

@@ -5,18 +5,19 @@ use smallvec::{Array, SmallVec};
 /// Entry counts and an estimate of the heap memory of a CRDT.
 ///
 /// The `memory_use` methods of [`Causal`], [`CausalMap`], [`MapReplica`],
-/// [`LwwMap`](crate::LwwMap), [`LwwSet`](crate::LwwSet), [`TwoPhaseSet`](crate::TwoPhaseSet),
-/// [`GSet`](crate::GSet), [`MapOf`](crate::MapOf) and [`DeltaBuffer`](crate::DeltaBuffer) return
-/// this type. The crate cannot know how much heap memory your keys and values own, so each method
-/// takes a closure that supplies that number.
+/// [`LwwMap`](crate::LwwMap), [`LwwSet`](crate::set::LwwSet),
+/// [`TwoPhaseSet`](crate::set::TwoPhaseSet), [`GSet`](crate::GSet),
+/// [`MapOf`](crate::lattice::MapOf) and [`DeltaBuffer`](crate::delta::DeltaBuffer) return this
+/// type. The crate cannot know how much heap memory your keys and values own, so each method takes
+/// a closure that supplies that number.
 ///
 /// The estimate counts each tree entry at its size plus one third, to allow for partly filled
 /// nodes. It excludes allocator overhead. Memory that several snapshots share is counted in full
 /// for each snapshot.
 ///
 /// [`Causal`]: crate::Causal
-/// [`CausalMap`]: crate::CausalMap
-/// [`MapReplica`]: crate::MapReplica
+/// [`CausalMap`]: crate::store::CausalMap
+/// [`MapReplica`]: crate::store::MapReplica
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemoryUse {
@@ -33,7 +34,7 @@ pub struct MemoryUse {
     /// `CausalMap` keeps for individual key ranges.
     pub ranges: usize,
     /// The number of entries in the event log of a `MapReplica`, or the number of deltas that a
-    /// [`DeltaBuffer`](crate::DeltaBuffer) retains.
+    /// [`DeltaBuffer`](crate::delta::DeltaBuffer) retains.
     pub log: usize,
     /// The estimated heap memory in bytes.
     pub bytes: usize,

@@ -26,6 +26,7 @@ pub use two_phase::TwoPhaseSet;
 
 /// A grow-only set (G-Set): elements can be added but never removed, and the join is set union.
 ///
-/// This is an alias of [`SetUnion`](crate::SetUnion), which documents the methods and their costs.
+/// This is an alias of [`SetUnion`](crate::lattice::SetUnion), which documents the methods and
+/// their costs.
 #[doc(alias("G-Set", "grow-only set"))]
 pub type GSet<T> = crate::lattice::SetUnion<T>;

@@ -5,7 +5,7 @@
 //!
 //! ```no_run
 //! use replica_runtime::Node;
-//! use replica_runtime::crdt::SetUnion;
+//! use replica_runtime::crdt::lattice::SetUnion;
 //!
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 //! let peers = [(1, "127.0.0.1:7101"), (2, "127.0.0.1:7102"), (3, "127.0.0.1:7103")];

@@ -7,7 +7,6 @@ use std::fmt::Display;
 /// The maximum length of a cluster name, which every frame carries.
 pub(crate) const MAX_NAME_BYTES: usize = 64;
 
-
 /// Builds the key expressions of one cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Keys {
@@ -31,10 +30,7 @@ impl Keys {
     }
 
     pub(crate) fn token(&self, node: NodeId, session: impl Display) -> String {
-        format!(
-            "replica/{}/node/{}/{session}",
-            self.name, node.0
-        )
+        format!("replica/{}/node/{}/{session}", self.name, node.0)
     }
 
     pub(crate) fn tokens(&self) -> String {

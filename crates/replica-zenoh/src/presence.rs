@@ -3,7 +3,6 @@
 use replica_runtime::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-
 /// The live tokens of each node.
 ///
 /// A restarted node has two tokens until the lease of its previous session expires. It must stay
@@ -24,7 +23,6 @@ impl Presence {
         self.contains(node) != before
     }
 
-
     pub(crate) fn contains(&self, node: NodeId) -> bool {
         self.0.get(&node).is_some_and(|tokens| !tokens.is_empty())
     }
@@ -33,7 +31,6 @@ impl Presence {
 #[cfg(test)]
 mod tests {
     use super::*;
-
 
     #[test]
     fn restarted_node_stays_reachable_when_its_old_token_expires() {

@@ -1,6 +1,6 @@
 //! Runs nodes whose sessions connect only to zenoh routers on loopback.
 
-use replica_runtime::crdt::SetUnion;
+use replica_runtime::crdt::lattice::SetUnion;
 use replica_runtime::net::{Handler, Transport as _};
 use replica_runtime::{Bytes, JoinError, LastWriterWins, Node, NodeId, testing};
 use replica_zenoh::{Error, Network, ZenohTransport};

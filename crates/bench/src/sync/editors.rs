@@ -5,8 +5,8 @@
 
 use crdt::causal::{Dot, DotStore as _};
 use crdt::document::cluster::internal::{
-    CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, Summary, Syncable as _, ToDevice,
-    ToNode, encode, object_id,
+    CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, Summary, Syncable as _, ToDevice, ToNode,
+    encode, object_id,
 };
 use crdt::{Document, ReplicaId, Text};
 use futures_util::{SinkExt as _, StreamExt as _};

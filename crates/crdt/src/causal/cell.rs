@@ -1,10 +1,10 @@
-//! The trait for the value of one key in a [`CausalMap`](crate::CausalMap).
+//! The trait for the value of one key in a [`CausalMap`](crate::store::CausalMap).
 
 use crate::causal::DotStore;
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 
-/// A [`DotStore`] that can be the value of one key in a [`CausalMap`](crate::CausalMap).
+/// A [`DotStore`] that can be the value of one key in a [`CausalMap`](crate::store::CausalMap).
 pub trait Cell: DotStore {
     /// Whether a non-empty cell can be merged without its sender's causal context.
     ///
@@ -43,11 +43,13 @@ mod tests {
     use std::hash::DefaultHasher;
 
     use super::*;
-    use crate::causal::RemoveWins;
+    use crate::causal::{DotFun, DotSet, RemoveWins};
+    use crate::map::DotMap;
+    use crate::register::Siblings;
+    use crate::store::LwwCell;
     use crate::{
-        AddWinsSet, CausalReplica, DisableWinsFlag, Dot, DotFun, DotMap, DotSet, Edit,
-        EnableWinsFlag, LwwCell, MvCell, ObjectId, RemoveWinsSet, ReplicaId, ResettableCounter,
-        Siblings,
+        AddWinsSet, CausalReplica, DisableWinsFlag, Dot, Edit, EnableWinsFlag, MvCell, ObjectId,
+        RemoveWinsSet, ReplicaId, ResettableCounter,
     };
 
     fn dot(replica: u64, counter: u64) -> Dot {

@@ -38,7 +38,7 @@ use crate::lattice::{Difference, Lattice};
 /// assert!(here > there);
 /// b.join(&a.state().delta_since(&there))?;
 /// assert_eq!(a.state(), b.state());
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// **When not to use it.** A digest cannot distinguish states that have the same dots but different

@@ -41,7 +41,7 @@ use crate::memory_use::spilled_bytes;
 /// a.join(&coffee)?;
 /// b.join(&tea)?;
 /// assert_eq!(a.values().collect::<Vec<_>>(), [&"tea", &"coffee"]);
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// **When not to use it.** Every join visits all events, which is slow for large collections. Use

@@ -34,7 +34,7 @@ use crate::collections::text;
 /// b.join(&removed)?;
 /// assert_eq!(a.state(), b.state());
 /// assert_eq!(a.to_string(), "1@1 {2.1} <1:1, 2:1>", "the remove had not seen the second event");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// **When not to use it.** If each event needs a value, use [`DotFun`].

@@ -13,8 +13,8 @@ use crate::causal::{CausalContext, Dot, DotRange, Knows, NewJoin, Stable};
 /// I2). Removals therefore propagate without tombstones. A dot occurs at most once in a store.
 ///
 /// [`Causal`](crate::Causal) pairs a store with its context to form a complete CRDT. A
-/// [`Cell`](crate::Cell) is a store that can be the value of one key in a
-/// [`CausalMap`](crate::CausalMap).
+/// [`Cell`](crate::causal::Cell) is a store that can be the value of one key in a
+/// [`CausalMap`](crate::store::CausalMap).
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.
 pub trait DotStore: Clone + Debug + Default + Eq + Hash {
@@ -23,9 +23,9 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     ///
     /// In such a store, only a greater event may replace the winner. If the winner were simply
     /// removed, a losing event could reappear on some replicas but not on others. Removing a key
-    /// with such a value from a [`DotMap`](crate::DotMap) is therefore a compile-time error.
-    /// [`RunningTotalCounter`](crate::RunningTotalCounter) sets the constant too, because its
-    /// events must also never be removed without a replacement.
+    /// with such a value from a [`DotMap`](crate::map::DotMap) is therefore a compile-time error.
+    /// [`RunningTotalCounter`](crate::counter::RunningTotalCounter) sets the constant too, because
+    /// its events must also never be removed without a replacement.
     ///
     /// A store that wraps another store must forward this constant.
     const FORGETS_LOSERS: bool = false;
@@ -121,8 +121,8 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     /// events.
     ///
     /// A tombstone is dropped together with the events that it overrides, and only if all of them
-    /// are in `stable`. [`Stability`](crate::Stability) explains why this is safe. The default does
-    /// nothing, because most stores have no tombstones.
+    /// are in `stable`. [`Stability`](crate::causal::Stability) explains why this is safe. The
+    /// default does nothing, because most stores have no tombstones.
     #[must_use = "the returned dots must be added to the delta of the purge"]
     fn purge(&mut self, stable: &Stable) -> CausalContext {
         let _ = stable;
@@ -153,7 +153,7 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     ///
     /// A join of two states with equal causal contexts and equal hashes returns immediately. This
     /// pays off only for large stores, so the default returns `None`. A store that wraps a
-    /// [`DotMap`](crate::DotMap) should return the map's hash.
+    /// [`DotMap`](crate::map::DotMap) should return the map's hash.
     ///
     /// The hash must change with the live dots: undo and patches skip a value whose hash has not.
     fn live_digest(&self) -> Option<u128> {

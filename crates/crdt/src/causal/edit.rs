@@ -469,7 +469,7 @@ impl<S> Deref for Edit<'_, S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::DotSet;
+    use crate::causal::DotSet;
 
     #[test]
     #[should_panic(expected = "stored the dots 2.7 but generated none;")]

@@ -6,7 +6,7 @@ use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};
 /// A read-only set of events that a replica has seen.
 ///
 /// Joins use this trait to query a causal context without depending on how it is stored. For
-/// example, [`CausalContext`] implements it, and so does [`Known`](crate::Known), the causal
+/// example, [`CausalContext`] implements it, and so does [`Known`](crate::store::Known), the causal
 /// context of one map key.
 pub trait Knows {
     /// Returns `true` if the event `dot` has been seen.

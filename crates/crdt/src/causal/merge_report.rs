@@ -38,8 +38,8 @@ impl Change {
 /// most one list, and each list is sorted in ascending order.
 ///
 /// The `join_report` methods of [`CausalReplica`], [`Causal`] and [`LwwMap`](crate::LwwMap) return
-/// this type. The joins of a [`MapReplica`](crate::MapReplica) return a [`Joined`](crate::Joined)
-/// instead.
+/// this type. The joins of a [`MapReplica`](crate::store::MapReplica) return a
+/// [`Joined`](crate::store::Joined) instead.
 ///
 /// [`Causal`]: super::Causal
 /// [`CausalReplica`]: super::CausalReplica
@@ -59,7 +59,7 @@ impl Change {
 /// let report = b.join_report(&both)?;
 /// assert_eq!((report.added, report.overwritten), (vec!["y"], vec!["x"]));
 /// assert_eq!(a.join_report(&more)?.added, ["x"]);
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// A key with several concurrent values is reported as conflicting. A write that has observed all
@@ -76,7 +76,7 @@ impl Change {
 /// b.join(&tea)?;
 /// let water = a.change(|map| map.update("drink", |cell| cell.set("water")));
 /// assert_eq!(b.join_report(&water)?.overwritten, ["drink"]);
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]

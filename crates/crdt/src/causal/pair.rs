@@ -184,7 +184,8 @@ impl<A: DotStore, B: DotStore> Edit<'_, (A, B)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{AddWinsSet, CausalReplica, DotFun, DotSet, ObjectId, ReplicaId};
+    use crate::causal::{DotFun, DotSet};
+    use crate::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};
 
     type Both = (DotSet, DotFun<char>);
 

@@ -116,7 +116,7 @@ impl<S: DotStore> CausalReplica<S> {
     /// state. `Document::open` in the [`document`](crate::document) module always takes a new ID.
     ///
     /// Always pass a new ID if the replica sends deltas through a
-    /// [`DeltaBuffer`](crate::DeltaBuffer). A new buffer starts its sequence numbers at 1, so under
+    /// [`DeltaBuffer`](crate::delta::DeltaBuffer). A new buffer starts its sequence numbers at 1, so under
     /// the old ID peers would drop its packets as duplicates.
     ///
     /// If the replica has ever called [`report`](Self::report) or [`purge`](Self::purge), use
@@ -206,7 +206,7 @@ impl<S: DotStore> CausalReplica<S> {
     ///
     /// # Panics
     /// If the closure adds an event to the delta without generating the event's dot with
-    /// [`Events::mint`](crate::Events::mint), because two events could then share a dot. Unwinding
+    /// [`Events::mint`](crate::causal::Events::mint), because two events could then share a dot. Unwinding
     /// then removes that event from the store, unless this replica had already seen its dot.
     /// The closure's other modifications stay.
     #[doc(alias = "mutate")]
@@ -285,7 +285,7 @@ impl<S: DotStore> CausalReplica<S> {
     /// change made obsolete. If one delta is skipped, this replica can expose a state that no
     /// replica ever had, and this method does not detect that.
     ///
-    /// A [`DeltaBuffer`](crate::DeltaBuffer) rejects deltas after a gap until the gap is filled. If
+    /// A [`DeltaBuffer`](crate::delta::DeltaBuffer) rejects deltas after a gap until the gap is filled. If
     /// you deliver deltas in another way, compare [`Digest`]s periodically to repair losses:
     ///
     /// ```
@@ -299,7 +299,7 @@ impl<S: DotStore> CausalReplica<S> {
     /// assert_eq!(b.values().collect::<Vec<_>>(), [&"x", &"z"], "only y took x away");
     /// b.join(&a.state().delta_since(&b.state().digest()))?;
     /// assert_eq!(b.values().collect::<Vec<_>>(), [&"z"]);
-    /// # Ok::<(), crdt::IdentityReused>(())
+    /// # Ok::<(), crdt::causal::IdentityReused>(())
     /// ```
     ///
     /// A delta also does not reveal which events its sender had seen. If any replica purges

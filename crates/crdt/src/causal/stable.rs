@@ -94,7 +94,7 @@ impl Report {
 /// assert_eq!((a.contains("eve"), a.tombstone_count()), (false, 0));
 /// b.join(&purged)?;
 /// assert_eq!(a.state(), b.state());
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// **When not to use it.** Do not use it if the set of writers is unknown. It is also unsuitable if

@@ -12,8 +12,8 @@ use crate::clock::Timestamp;
 /// A horizon applies to the replica and the replica set for which it was computed. It stays valid
 /// for them because promises only increase. You may therefore keep it, copy it, and use it for
 /// every map that this replica set holds under the same promises. This differs from
-/// [`Stable`](crate::Stable), which is valid for one state only. Do not use a horizon for maps of
-/// another replica set; the type cannot detect that mistake.
+/// [`Stable`](crate::causal::Stable), which is valid for one state only. Do not use a horizon for
+/// maps of another replica set; the type cannot detect that mistake.
 ///
 /// [`Promises::horizon`]: crate::causal::Promises::horizon
 #[doc(alias("watermark", "GC watermark"))]

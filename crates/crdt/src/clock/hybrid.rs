@@ -285,7 +285,10 @@ mod tests {
         clock.resume(Timestamp(1 << SLOT_BITS));
         assert_eq!(clock.to_string(), "@2047 of slot 7");
         let text = clock.to_string();
-        assert_eq!(crate::SharedHybridClock::new(clock).to_string(), text);
+        assert_eq!(
+            crate::clock::SharedHybridClock::new(clock).to_string(),
+            text
+        );
     }
 
     #[test]

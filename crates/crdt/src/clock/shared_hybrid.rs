@@ -104,7 +104,7 @@ impl fmt::Display for SharedHybridClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::HYBRID_EPOCH_UNIX_MS;
+    use crate::clock::HYBRID_EPOCH_UNIX_MS;
 
     const NOW: u64 = HYBRID_EPOCH_UNIX_MS + 1_000_000;
 

@@ -65,7 +65,7 @@ impl<T: Serialize + DeserializeOwned> Cbor<T> {
     ///
     /// # Errors
     /// [`EnvelopeError::InvalidValue`] if encoding or decoding fails, if decoding drops data, or if
-    /// the value has more than [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) levels.
+    /// the value has more than [`MAX_ENVELOPE_DEPTH`](crate::encoding::MAX_ENVELOPE_DEPTH) levels.
     pub fn new(value: &T) -> Result<Self, EnvelopeError> {
         let checked = tree::encode(value, Keys::All).and_then(|bytes| {
             let (this, _) = Self::decode(&bytes)?;

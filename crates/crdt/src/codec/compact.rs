@@ -25,7 +25,7 @@
 //! [`Tables`]. If the unsigned integer before `n` in the payload was large, `n` is replaced by its
 //! zigzag difference from the last `n` after that same number, or from 0. A dot's counter is thus
 //! relative to the replica's previous dot. The types from `u16` to `u128` have one form, because
-//! they have one [`Shape`](crate::Shape).
+//! they have one [`Shape`](crate::encoding::Shape).
 //!
 //! A type that has a special form in this format asks [`has_tables`](super::wire::has_tables).
 
@@ -54,7 +54,7 @@ const MAX_DEPTH: usize = 300;
 const DEEP: &str = "$crdt::Deep";
 
 /// A value that needs so little stack per level that it may nest down to [`MAX_DEPTH`]. All other
-/// values have the limit [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH).
+/// values have the limit [`MAX_ENVELOPE_DEPTH`](crate::encoding::MAX_ENVELOPE_DEPTH).
 #[cfg(any(feature = "json", test))]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename = "$crdt::Deep")]

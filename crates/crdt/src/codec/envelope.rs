@@ -317,7 +317,8 @@ pub(crate) struct KindName(pub(crate) u16);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Causal, DotMap, GSet, MvCell, ReplicaId, VersionVector};
+    use crate::map::DotMap;
+    use crate::{Causal, GSet, MvCell, ReplicaId, VersionVector};
 
     const LIMIT: usize = 1_000;
 

@@ -59,11 +59,12 @@ pub enum InvalidBytes {
     /// grow.
     #[error("the join result lists new events, but reports that the causal context has not grown")]
     NoGrowth,
-    /// A [`Closed`](crate::Closed) set lists surviving events of a writer that is not in the set.
+    /// A [`Closed`](crate::store::Closed) set lists surviving events of a writer that is not in the
+    /// set.
     #[error("surviving events are recorded for a writer that is not closed (sealed)")]
     NotClosed,
-    /// In a map's causal context ([`Knowledge`](crate::Knowledge)), the additional contexts of key
-    /// ranges overlap the context common to all keys, or are not in normal form.
+    /// In a map's causal context ([`Knowledge`](crate::store::Knowledge)), the additional contexts
+    /// of key ranges overlap the context common to all keys, or are not in normal form.
     #[error("the causal contexts of the map's key ranges are not in normal form")]
     Exceptions,
     /// The events of a [`Text`](crate::Text) or [`List`](crate::List) are malformed. The field

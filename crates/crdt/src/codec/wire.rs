@@ -183,7 +183,8 @@ pub(crate) mod option {
         })
     }
 
-    /// Decodes a `T`, and a `()` as [`Null`] does: [`LwwSet`](crate::LwwSet) stores `()` values.
+    /// Decodes a `T`, and a `()` as [`Null`] does: [`LwwSet`](crate::set::LwwSet) stores `()`
+    /// values.
     struct Content<T>(T);
 
     impl<'de, T: Deserialize<'de>> Deserialize<'de> for Content<T> {

@@ -34,7 +34,7 @@ use crate::lattice::{Difference, Lattice};
 /// right.join(&three);
 /// right.join(&three);
 /// assert_eq!((left.value(), left == right), (7, true));
-/// # Ok::<(), crdt::CounterOverflow>(())
+/// # Ok::<(), crdt::counter::CounterOverflow>(())
 /// ```
 ///
 /// **When not to use it.** If the value must also decrease, use [`PnCounter`](crate::PnCounter).

@@ -41,7 +41,7 @@ use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
 /// |---|---|---|---|
 /// | `Counter` | the writer's whole total survives | yes | the writers |
 /// | [`ResettableCounter`](crate::ResettableCounter) | only the increment survives | yes | the increments, unless they are equal and consecutive |
-/// | [`RunningTotalCounter`](crate::RunningTotalCounter) | only the increment survives | no | the writers, multiplied by the writers that have reset it |
+/// | [`RunningTotalCounter`](crate::counter::RunningTotalCounter) | only the increment survives | no | the writers, multiplied by the writers that have reset it |
 ///
 /// Use `ResettableCounter` in an application's document, where no undo or restore makes it count an
 /// increment twice. For counts that a program makes in large numbers, use `Counter`, or

@@ -31,7 +31,7 @@ use crate::lattice::{Difference, Lattice, product_order};
 /// left.join(&down);
 /// right.join(&up);
 /// assert_eq!((left.value(), left == right), (-3, true));
-/// # Ok::<(), crdt::CounterOverflow>(())
+/// # Ok::<(), crdt::counter::CounterOverflow>(())
 /// ```
 ///
 /// **When not to use it.** The counter cannot enforce a lower bound, such as a stock level that

@@ -29,9 +29,9 @@ use run::{Run, Runs, overlaps};
 /// | two resets that observed all increments | the value is zero |
 /// | two resets that observed different increments | only increments that neither observed are counted |
 ///
-/// **Order and join.** The counter behaves like a [`DotFun`](crate::DotFun) from dots to amounts.
-/// As for every [`DotStore`], the join keeps an increment if the other replica also stores it or
-/// has not seen it. If one dot has two different amounts, the join keeps the smaller amount.
+/// **Order and join.** The counter behaves like a [`DotFun`](crate::causal::DotFun) from dots to
+/// amounts. As for every [`DotStore`], the join keeps an increment if the other replica also stores
+/// it or has not seen it. If one dot has two different amounts, the join keeps the smaller amount.
 /// Correct replicas never produce that case.
 ///
 /// **Invariants.** Increments are run-length encoded: a *run* is a sequence of consecutive dots
@@ -58,12 +58,12 @@ use run::{Run, Runs, overlaps};
 /// b.join(&more)?;
 /// assert_eq!(a.state(), b.state());
 /// assert_eq!(a.value(), 1, "the reset cancelled only the 4 that it had observed");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// **When not to use it.** For millions of increments that alternate with other changes, because
 /// each starts a new run. Use [`Counter`](crate::Counter) there, or
-/// [`RunningTotalCounter`](crate::RunningTotalCounter) for exact resets.
+/// [`RunningTotalCounter`](crate::counter::RunningTotalCounter) for exact resets.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7. The
 /// reset semantics are from Weidner, Almeida, *An Oblivious Observed-Reset Embeddable Replicated

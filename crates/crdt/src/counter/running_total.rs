@@ -53,7 +53,7 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// b.join(&more)?;
 /// assert_eq!(a.state(), b.state());
 /// assert_eq!(a.value(), 1, "the reset cancelled only the 4 that it had observed");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// ```compile_fail

@@ -47,10 +47,10 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 ///
 /// **Purging.** A packet does not reveal which events its sender had seen. If replicas
 /// [purge](crate::CausalReplica::purge) tombstones, a peer must therefore send its
-/// [`Digest`](crate::Digest) after each start, before its first packet. Accept its packets only if
-/// the digest passes [`CausalReplica::check_peer`](crate::CausalReplica::check_peer). A peer that
-/// fails the check must discard its state and copy the state of a writer that is registered in
-/// [`Stability`](crate::Stability).
+/// [`Digest`](crate::causal::Digest) after each start, before its first packet. Accept its packets
+/// only if the digest passes [`CausalReplica::check_peer`](crate::CausalReplica::check_peer). A
+/// peer that fails the check must discard its state and copy the state of a writer that is
+/// registered in [`Stability`](crate::causal::Stability).
 ///
 /// **Cost.** The buffer stores at most `limit` deltas, three integers per peer that it sends to,
 /// and one integer per peer that it receives from. Creating a packet costs the join of its deltas.
@@ -82,8 +82,9 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// **Not for** states that are too large to send in full. Exchange [`Digest`](crate::Digest)s
-/// instead, or use a [`MapReplica`](crate::MapReplica), which can send its state in chunks.
+/// **Not for** states that are too large to send in full. Exchange
+/// [`Digest`](crate::causal::Digest)s instead, or use a [`MapReplica`](crate::store::MapReplica),
+/// which can send its state in chunks.
 ///
 /// Sources: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 5,
 /// algorithm 2; Enes, Almeida, Baquero, Leitão, *Efficient Synchronization of State-based CRDTs*,
@@ -318,7 +319,8 @@ impl<L: Difference> DeltaBuffer<L> {
     /// Checks whether a packet from `peer` is a duplicate, can be joined, or would leave a gap.
     ///
     /// If the packet is accepted, join its payload and then call
-    /// [`Accepted::joined`](crate::Accepted::joined) to get the sequence number to acknowledge.
+    /// [`Accepted::joined`](crate::delta::Accepted::joined) to get the sequence number to
+    /// acknowledge.
     ///
     /// This method compares only sequence numbers. If the sender restarted under its old replica
     /// ID, its numbers start at 1 again, so this method reports its new deltas as duplicates and

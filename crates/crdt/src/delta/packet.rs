@@ -6,8 +6,9 @@ use core::fmt;
 ///
 /// A full state is sent as a packet with `first` equal to 1.
 ///
-/// The payload is accessible only through [`DeltaBuffer::receive`](crate::DeltaBuffer::receive),
-/// which rejects the packet if earlier deltas are missing:
+/// The payload is accessible only through
+/// [`DeltaBuffer::receive`](crate::delta::DeltaBuffer::receive), which rejects the packet if
+/// earlier deltas are missing:
 ///
 /// ```compile_fail
 /// use crdt::causal::VersionVector;

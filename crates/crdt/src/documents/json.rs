@@ -33,7 +33,7 @@ use node::{Head, Node};
 /// path from the root to a value.
 ///
 /// The limit bounds recursion. It also keeps the serialised state within
-/// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) and within the recursion limit of
+/// [`MAX_ENVELOPE_DEPTH`](crate::encoding::MAX_ENVELOPE_DEPTH) and within the recursion limit of
 /// `serde_json`, with room for enclosing types.
 ///
 /// In a [`Document`](crate::Document) the limit is 128 instead, which covers all that `serde_json`

@@ -14,8 +14,8 @@ use crate::causal::{Edit, RemoveWins};
 /// | enable and disable | disabled, because the enable did not observe the disable |
 /// | disable and disable | disabled |
 ///
-/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps an enable or a
-/// disable if the other replica also stores it or has not seen it.
+/// **Order and join.** As for every [`DotStore`](crate::causal::DotStore), the join keeps an enable
+/// or a disable if the other replica also stores it or has not seen it.
 ///
 /// **Invariants.** No dot is both an enable and a disable.
 ///
@@ -81,7 +81,8 @@ impl Edit<'_, DisableWinsFlag> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Causal, CausalReplica, Dot, DotStore, IdentityReused, ObjectId, ReplicaId};
+    use crate::causal::{DotStore, IdentityReused};
+    use crate::{Causal, CausalReplica, Dot, ObjectId, ReplicaId};
 
     type Op = fn(&mut Edit<'_, DisableWinsFlag>);
     const ENABLE: Op = |flag| flag.enable();

@@ -13,8 +13,8 @@ use crate::causal::{DotSet, Edit};
 /// | disable and disable | disabled |
 ///
 /// **Order and join.** The flag stores one dot per enable and is enabled while any dot remains. As
-/// for every [`DotStore`](crate::DotStore), the join keeps a dot if the other replica also stores
-/// it or has not seen it.
+/// for every [`DotStore`](crate::causal::DotStore), the join keeps a dot if the other replica also
+/// stores it or has not seen it.
 ///
 /// **Invariants.** The dots are sorted and unique, as in a [`DotSet`].
 ///
@@ -80,10 +80,9 @@ impl Edit<'_, EnableWinsFlag> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        Causal, CausalReplica, Cell as _, Dot, DotStore, IdentityReused, InvalidBytes, ObjectId,
-        ReplicaId,
-    };
+    use crate::causal::{Cell as _, DotStore, IdentityReused};
+    use crate::encoding::InvalidBytes;
+    use crate::{Causal, CausalReplica, Dot, ObjectId, ReplicaId};
 
     type Op = fn(&mut Edit<'_, EnableWinsFlag>);
 

@@ -43,7 +43,7 @@ use crate::lattice::{Difference, Lattice};
 /// 2017, section 4 (lexicographic products).
 ///
 /// [`VersionVector`]: crate::VersionVector
-/// [`Pair`]: crate::Pair
+/// [`Pair`]: crate::lattice::Pair
 /// [`MvRegister`]: crate::MvRegister
 #[doc(alias = "lexicographic product")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]

@@ -41,8 +41,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// ```
 ///
 /// **Not for** maps that need to remove keys. Use [`LwwMap`](crate::LwwMap) or
-/// [`CausalMap`](crate::CausalMap) instead. Both also offer cheap snapshots and report which keys a
-/// join changed.
+/// [`CausalMap`](crate::store::CausalMap) instead. Both also offer cheap snapshots and report which
+/// keys a join changed.
 ///
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (functions to a lattice).

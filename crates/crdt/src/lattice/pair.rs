@@ -30,7 +30,7 @@ use crate::lattice::{Difference, Lattice, product_order};
 /// ```
 ///
 /// **Not for** a component that must be reset when the other component changes. Use
-/// [`LexicographicPair`](crate::LexicographicPair) instead.
+/// [`LexicographicPair`](crate::lattice::LexicographicPair) instead.
 ///
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (products).

@@ -2,8 +2,8 @@
 //!
 //! | Type | Behaves and encodes like | Wraps |
 //! |---|---|---|
-//! | [`PersistentSet`] | [`SetUnion`](crate::SetUnion) | [`OrdSet`] |
-//! | [`PersistentMap`] | [`MapOf`](crate::MapOf) | [`OrdMap`] |
+//! | [`PersistentSet`] | [`SetUnion`](crate::lattice::SetUnion) | [`OrdSet`] |
+//! | [`PersistentMap`] | [`MapOf`](crate::lattice::MapOf) | [`OrdMap`] |
 //!
 //! A clone takes constant time and shares all of its tree with the original. A later change copies
 //! only the path to the changed entry. Joins, differences and comparisons skip the subtrees that
@@ -27,7 +27,7 @@
 //! - [`OrMap`](crate::OrMap) and [`LwwMap`](crate::LwwMap) store sorted chunks and join two maps in
 //!   place in one ordered pass, which is faster than inserting into a B-tree entry by entry. Their
 //!   clones share unchanged chunks.
-//! - [`CausalMap`](crate::CausalMap) needs hash lookups as well as ordered iteration and
+//! - [`CausalMap`](crate::store::CausalMap) needs hash lookups as well as ordered iteration and
 //!   constant-time snapshots. A persistent B-tree provides only the last two. A quorum put takes
 //!   about 14,500 instructions with the container that `CausalMap` uses, and about 18,800 with the
 //!   B-tree.

@@ -37,8 +37,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// assert_eq!(left.to_string(), "{coffee, tea}");
 /// ```
 ///
-/// **Not for** sets that need to remove elements. Use [`TwoPhaseSet`](crate::TwoPhaseSet) or
-/// [`LwwSet`](crate::LwwSet) instead.
+/// **Not for** sets that need to remove elements. Use [`TwoPhaseSet`](crate::set::TwoPhaseSet) or
+/// [`LwwSet`](crate::set::LwwSet) instead.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.1.

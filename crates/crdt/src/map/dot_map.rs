@@ -79,8 +79,8 @@ pub type OrMap<K, S> = DotMap<K, S>;
 /// ```
 ///
 /// **When not to use it.** If the last write to a key should replace all concurrent writes, use
-/// [`LwwMap`](crate::LwwMap). Alternatively, use [`LwwCell`](crate::LwwCell) values in this map.
-/// Keys with such values cannot be removed; you delete a value by writing a tombstone.
+/// [`LwwMap`](crate::LwwMap). Alternatively, use [`LwwCell`](crate::store::LwwCell) values in this
+/// map. Keys with such values cannot be removed; you delete a value by writing a tombstone.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 7.1 and
 /// 7.6.

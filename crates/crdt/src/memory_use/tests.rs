@@ -1,8 +1,12 @@
 use super::*;
+use crate::causal::DotStore;
+use crate::delta::{DeltaBuffer, Received};
+use crate::register::Siblings;
+use crate::set::{LwwSet, TwoPhaseSet};
+use crate::store::{LwwCell, LwwEntry, MapReplica};
 use crate::{
-    AddWinsSet, Causal, CausalReplica, DeltaBuffer, DisableWinsFlag, DotStore, Edit,
-    EnableWinsFlag, Lattice as _, LwwCell, LwwEntry, LwwMap, LwwSet, MapReplica, MvCell, ObjectId,
-    OrMap, Received, RemoveWinsSet, ReplicaId, ResettableCounter, Siblings, Timestamp, TwoPhaseSet,
+    AddWinsSet, Causal, CausalReplica, DisableWinsFlag, Edit, EnableWinsFlag, Lattice as _, LwwMap,
+    MvCell, ObjectId, OrMap, RemoveWinsSet, ReplicaId, ResettableCounter, Timestamp,
 };
 
 fn edited<S: DotStore>(change: impl FnOnce(&mut Edit<'_, S>)) -> Causal<S> {

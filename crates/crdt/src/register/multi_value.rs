@@ -86,7 +86,7 @@ impl<V: Ord> Version<V> {
 /// let both_seen = left.write(ReplicaId(1), "milk")?;
 /// right.join(&both_seen);
 /// assert_eq!(right.to_string(), "{milk <1:2, 2:1>}");
-/// # Ok::<(), crdt::CounterOverflow>(())
+/// # Ok::<(), crdt::counter::CounterOverflow>(())
 /// ```
 ///
 /// **When not to use it.** If clients read, and later write through a server, use

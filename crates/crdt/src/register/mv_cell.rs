@@ -14,7 +14,7 @@ use crate::causal::{Cell, Clear, Crdt, Dot, DotFun, Edit, forward_store};
 /// | two writes | both values are kept as siblings |
 /// | write and delete | the written value is kept |
 ///
-/// **Order and join.** The cell follows the rules of [`DotStore`](crate::DotStore).
+/// **Order and join.** The cell follows the rules of [`DotStore`](crate::causal::DotStore).
 ///
 /// **Invariants.** Siblings are sorted by dot, and no dot appears twice.
 ///
@@ -35,9 +35,9 @@ use crate::causal::{Cell, Clear, Crdt, Dot, DotFun, Edit, forward_store};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// **Not for** readers that cannot handle more than one value. Use [`LwwCell`](crate::LwwCell)
-/// instead. If there is no shared causal context and each version must carry its own vector clock,
-/// use [`MvRegister`](crate::MvRegister).
+/// **Not for** readers that cannot handle more than one value. Use
+/// [`LwwCell`](crate::store::LwwCell) instead. If there is no shared causal context and each
+/// version must carry its own vector clock, use [`MvRegister`](crate::MvRegister).
 ///
 /// Sources: DeCandia et al., *Dynamo*, 2007, section 4.4; Almeida et al., *Scalable and Accurate
 /// Causality Tracking for Eventually Consistent Stores*, 2014.
@@ -136,8 +136,8 @@ impl<V: fmt::Display> fmt::Display for MvCell<V> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::DotStore;
     use crate::ReplicaId;
+    use crate::causal::DotStore;
 
     #[test]
     fn a_cell_is_made_of_siblings_in_any_order() {

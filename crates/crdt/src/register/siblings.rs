@@ -25,9 +25,9 @@ use crate::lattice::Lattice as _;
 /// | two blind puts (without a prior read), even at one server | both values are kept |
 /// | a put that would exceed the sibling limit | the put is rejected and changes nothing |
 ///
-/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps a value if the
-/// other replica also stores it or has not seen it. A join ignores the sibling limit, so values
-/// that another server has accepted are never lost.
+/// **Order and join.** As for every [`DotStore`](crate::causal::DotStore), the join keeps a value
+/// if the other replica also stores it or has not seen it. A join ignores the sibling limit, so
+/// values that another server has accepted are never lost.
 ///
 /// **Invariants.** The values are sorted by dot and the dots are unique, as in a [`DotFun`].
 ///
@@ -49,7 +49,7 @@ use crate::lattice::Lattice as _;
 /// assert_eq!(server.values().collect::<Vec<_>>(), [&"water", &"coffee"]);
 /// server.put(&server.read_context(), "milk", 10)?;
 /// assert_eq!(server.values().collect::<Vec<_>>(), [&"milk"], "this client had read both");
-/// # Ok::<(), crdt::PutError>(())
+/// # Ok::<(), crdt::register::PutError>(())
 /// ```
 ///
 /// **When not to use it.** If each writer has its own replica, use [`MvCell`](crate::MvCell).
@@ -225,7 +225,9 @@ impl<V: fmt::Display> fmt::Display for Siblings<V> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DotStore, IdentityReused, InvalidBytes, ObjectId, ReplicaId};
+    use crate::causal::{DotStore, IdentityReused};
+    use crate::encoding::InvalidBytes;
+    use crate::{ObjectId, ReplicaId};
 
     const KEY: ObjectId = ObjectId(1);
     const LIMIT: usize = 3;

@@ -472,7 +472,7 @@ mod tests {
     use proptest::prelude::*;
 
     /// The reference model: a map from each element to the dots of its live adds.
-    type Plain = crate::DotMap<u8, crate::DotSet>;
+    type Plain = crate::map::DotMap<u8, crate::causal::DotSet>;
 
     fn dot(replica: u64, counter: u64) -> Dot {
         Dot::new(ReplicaId(replica), counter)
@@ -495,7 +495,7 @@ mod tests {
     ) -> ((AddWinsSet<u8>, Plain), CausalContext) {
         let context = live.union(dead).copied().collect();
         let mut set = AddWinsSet::default();
-        let mut plain: BTreeMap<u8, crate::DotSet> = BTreeMap::new();
+        let mut plain: BTreeMap<u8, crate::causal::DotSet> = BTreeMap::new();
         for dot in live.difference(dead) {
             set.insert_with(*dot, element(*dot), digest_of_range((*dot).into()));
             plain.entry(element(*dot)).or_default().insert(*dot);

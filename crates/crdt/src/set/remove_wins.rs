@@ -27,8 +27,8 @@ use crate::map::dot_map::DotMapIter;
 /// | add and clear | absent if the clear observed the element as present; otherwise present |
 ///
 /// **Order and join.** Each element is compared and joined separately. As for every
-/// [`DotStore`](crate::DotStore), the join keeps an add or a remove if the other replica also
-/// stores it or has not seen it.
+/// [`DotStore`](crate::causal::DotStore), the join keeps an add or a remove if the other replica
+/// also stores it or has not seen it.
 ///
 /// **Invariants.** The invariants of [`DotMap`] apply. No dot is both an add and a remove.
 ///
@@ -215,7 +215,8 @@ impl<E: Ord + fmt::Display> fmt::Display for RemoveWinsSet<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CausalReplica, DotStore, IdentityReused, ObjectId, ReplicaId};
+    use crate::causal::{DotStore, IdentityReused};
+    use crate::{CausalReplica, ObjectId, ReplicaId};
 
     type Set = RemoveWinsSet<u8>;
     type Op = fn(&mut Edit<'_, Set>);

@@ -41,7 +41,7 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// ```
 ///
 /// **When not to use it.** If a removed element may be inserted again, use
-/// [`LwwSet`](crate::LwwSet).
+/// [`LwwSet`](crate::set::LwwSet).
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.2. Unlike this type, the paper allows removing only elements that are

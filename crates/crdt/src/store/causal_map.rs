@@ -34,7 +34,7 @@ use crate::store::listing::Listing;
 /// | concurrent operations | outcome |
 /// |---|---|
 /// | on different keys | both take effect |
-/// | on one key | the cell type decides; see [`LwwCell`](crate::LwwCell) and [`MvCell`](crate::MvCell) |
+/// | on one key | the cell type decides; see [`LwwCell`](crate::store::LwwCell) and [`MvCell`](crate::MvCell) |
 ///
 /// **Order and join.** The cells of each key are joined using each map's causal context for that
 /// key. A live event survives if the other map also holds it or has not seen it.
@@ -82,7 +82,7 @@ use crate::store::listing::Listing;
 /// assert_eq!(a.map(), b.map());
 /// let cell = a.map().get("drink").expect("the concurrent write survives the delete");
 /// assert_eq!(cell.values().collect::<Vec<_>>(), [&"coffee"]);
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
 /// **Not for** sequences or text. Use [`List`](crate::List) or [`Text`](crate::Text) for those.
@@ -383,7 +383,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> Difference for CausalMap<K, C> {
     /// This takes time linear in the size of both maps. [`MapReplica::delta_since`] takes time
     /// proportional to the missing events, and needs only the peer's causal context.
     ///
-    /// [`MapReplica::delta_since`]: crate::MapReplica::delta_since
+    /// [`MapReplica::delta_since`]: crate::store::MapReplica::delta_since
     fn difference(&self, other: &Self) -> Self {
         let mut knowledge = self.knowledge.difference(&other.knowledge);
         let news = self.entries.iter().filter_map(|(key, cell)| {
@@ -490,9 +490,8 @@ mod tests {
     use super::*;
     use crate::causal::Change;
     use crate::clock::Timestamp;
-    use crate::{
-        CausalReplica, LwwCell, LwwEntry, MapReplica, ObjectId, ReplicaId, ResettableCounter,
-    };
+    use crate::store::{LwwCell, LwwEntry, MapReplica};
+    use crate::{CausalReplica, ObjectId, ReplicaId, ResettableCounter};
 
     #[test]
     fn readers_see_neither_tombstones_nor_what_comes_after_their_snapshot() {

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use crate::causal::{Change, Dot};
 
-/// The changes made by joining a [`Listing`](crate::Listing) into a map.
+/// The changes made by joining a [`Listing`](crate::store::Listing) into a map.
 ///
 /// Use this to update a secondary index without comparing the old and new maps.
 ///
@@ -22,7 +22,7 @@ use crate::causal::{Change, Dot};
 /// let water = b.write("drink", |cell, dot| cell.write(dot, "water"));
 /// let joined = a.join(&water.listing)?;
 /// assert_eq!(joined.changed[..], [("drink", Change::Overwritten)]);
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]

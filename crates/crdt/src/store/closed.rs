@@ -39,7 +39,7 @@ use crate::lattice::{Difference, Lattice};
 /// let mut here = Closed::default();
 /// let mut there = Closed::default();
 /// // Only the writer's first two events had reached another replica when it was closed.
-/// let left = seen.ranges().next().map(|run| crdt::DotRange { last: 2, ..run });
+/// let left = seen.ranges().next().map(|run| crdt::causal::DotRange { last: 2, ..run });
 /// here.record(dead, &left.into_iter().collect());
 /// there.join(&here);
 /// assert!(there.contains(dead));
@@ -85,7 +85,8 @@ impl Closed {
     ///
     /// Events of other writers in `left` are ignored. So are ranges of counters that end at
     /// `u64::MAX`: closing a writer adds such a range to a causal context, so it does not list real
-    /// events. [`MapReplica::close`](crate::MapReplica::close) calls this method for its own map.
+    /// events. [`MapReplica::close`](crate::store::MapReplica::close) calls this method for its own
+    /// map.
     pub fn record(&mut self, writer: ReplicaId, left: &CausalContext) -> bool {
         let is_new = self.writers.insert(writer);
         let runs = left.ranges();

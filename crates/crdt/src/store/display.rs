@@ -104,8 +104,9 @@ impl<K: Ord + Display, C: Cell + Display> Display for Listing<K, C> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::causal::{OwnerView, Promise, Promises};
-    use crate::{Budget, IdentityReused, LwwEntry, MapReplica, MvCell, ReplicaId, Timestamp};
+    use crate::causal::{IdentityReused, OwnerView, Promise, Promises};
+    use crate::store::{Budget, LwwEntry, MapReplica};
+    use crate::{MvCell, ReplicaId, Timestamp};
 
     #[test]
     fn maps_and_listings_read_well() -> Result<(), IdentityReused> {

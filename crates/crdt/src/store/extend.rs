@@ -27,7 +27,7 @@ impl<K: Ord + Hash + Clone + Debug, C: Cell> MapReplica<K, C> {
     /// }
     /// assert_eq!(here.map(), there.map());
     /// assert!(there.map().get("b").is_some_and(|cell| cell.values().eq([&2])));
-    /// # Ok::<(), crdt::IdentityReused>(())
+    /// # Ok::<(), crdt::causal::IdentityReused>(())
     /// ```
     #[must_use = "the listings must reach the other replicas"]
     pub fn extend<T>(

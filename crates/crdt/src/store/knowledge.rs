@@ -15,8 +15,8 @@ use crate::store::exceptions::Exceptions;
 /// The context of a key `k` is `base + exception(k)`. The *base* is the context common to all keys.
 /// An *exception* is additional context that applies to one key range only. The distinction matters
 /// because an event that is known but not live is treated as obsolete (invariant I2 of
-/// [`CausalMap`](crate::CausalMap)). Applying one key's context to all keys would discard writes
-/// that the replica has not received.
+/// [`CausalMap`](crate::store::CausalMap)). Applying one key's context to all keys would discard
+/// writes that the replica has not received.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
@@ -201,7 +201,7 @@ impl<K: Ord + Clone> Knowledge<K> {
     ///
     /// Use this to avoid sending events twice. Call it on a peer's context with the events that are
     /// already on their way to that peer, and pass the result to
-    /// [`delta_since`](crate::MapReplica::delta_since), which then leaves those events out.
+    /// [`delta_since`](crate::store::MapReplica::delta_since), which then leaves those events out.
     #[must_use = "this returns a new context and does not modify the original"]
     pub fn with_events(&self, events: &CausalContext) -> Self {
         let mut extended = self.clone();

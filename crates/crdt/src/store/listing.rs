@@ -29,9 +29,9 @@ pub enum Claim {
 /// A listing is a small state of the same lattice as the map. Listings can therefore be duplicated,
 /// delayed, reordered or lost without corrupting the receiver.
 ///
-/// A listing from [`edit_in_place`](crate::MapReplica::edit_in_place) is an exception: its cell and
-/// context contain only the events of one change. A replica may join it only after seeing every
-/// event of the key that the sender had seen before that change.
+/// A listing from [`edit_in_place`](crate::store::MapReplica::edit_in_place) is an exception: its
+/// cell and context contain only the events of one change. A replica may join it only after seeing
+/// every event of the key that the sender had seen before that change.
 ///
 /// **Invariants.** The [`Claim`] (the sender's causal context) contains the cell's live dots and
 /// the [`covered`](Self::covered) dots, which the receiver may record as seen for all keys.
@@ -315,7 +315,8 @@ mod wire {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{LwwCell, ReplicaId, Timestamp};
+    use crate::store::LwwCell;
+    use crate::{ReplicaId, Timestamp};
 
     #[test]
     fn a_listing_that_proves_itself_knows_its_live_and_its_covered_events() {

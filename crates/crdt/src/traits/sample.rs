@@ -218,7 +218,7 @@ pub trait Sample {
 /// ```
 /// use crdt::laws::{Choices, Sample, SampleEdit};
 /// use crdt::{Merge, Merged, ReplicaId};
-/// # mod library { pub use crdt::GCounter; }
+/// # mod library { pub use crdt::counter::GCounter; }
 /// # use crdt::Lattice as _;
 ///
 /// #[derive(Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]

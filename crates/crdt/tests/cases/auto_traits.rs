@@ -1,6 +1,24 @@
 //! Every public type can be sent to and shared between threads where its parts can: checked by
 //! compiling.
 
+use crdt::causal::{
+    BehindFrontier, Digest, DotConflict, DotFun, DotRange, DotSet, Events, Frontier, HeldBack,
+    Horizon, IdentityReused, JoinError, MergeReport, NotStable, OwnerView, Promise, Promises,
+    ReadContext, ReadContextError, Report, Stability, Stable,
+};
+use crdt::clock::{ClockError, SharedHybridClock, SlotTooLarge};
+use crdt::counter::{CounterOverflow, GCounter, RunningTotalCounter};
+use crdt::delta::{Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received};
+use crdt::encoding::InvalidBytes;
+use crdt::lattice::{LexicographicPair, MapOf, Pair};
+use crdt::map::Behind;
+use crdt::register::{PutError, Siblings, TooManySiblings, Version};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{
+    Budget, CausalMap, Change, Claim, Closed, Cut, Delta, EventLog, Interval, IntervalListing,
+    Joined, KeyListing, Knowledge, Known, Listing, LwwCell, LwwEntry, MapReplica, TransferChunk,
+    Truncated, Written,
+};
 use crdt::*;
 
 const fn shared<T: Send + Sync>() {}

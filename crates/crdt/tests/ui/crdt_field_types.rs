@@ -1,4 +1,5 @@
-use crdt::{CausalReplica, Counter, Crdt, List, LwwCell, LwwRegister, OrMap, PnCounter};
+use crdt::store::LwwCell;
+use crdt::{CausalReplica, Counter, Crdt, List, LwwRegister, OrMap, PnCounter};
 
 struct NotDerived;
 

@@ -1,7 +1,8 @@
 //! The table beside plain sets of dots.
 
 use super::*;
-use crate::{CausalContext, InvalidBytes};
+use crate::CausalContext;
+use crate::encoding::InvalidBytes;
 use alloc::collections::BTreeSet;
 use proptest::collection::btree_set;
 use proptest::prelude::*;

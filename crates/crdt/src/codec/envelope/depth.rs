@@ -15,9 +15,9 @@ use core::cell::Cell;
 /// [`OrMap`](crate::OrMap) takes one level per map, or two if an enum holds it.
 ///
 /// If you write a recursive dot store that wraps a map, implement
-/// [`DotStore::live_digest`](crate::DotStore::live_digest) by returning the map's hash of its live
-/// dots. Otherwise decoding is slower: at each nesting level, it computes that hash by visiting all
-/// events below that level.
+/// [`DotStore::live_digest`](crate::causal::DotStore::live_digest) by returning the map's hash of
+/// its live dots. Otherwise decoding is slower: at each nesting level, it computes that hash by
+/// visiting all events below that level.
 pub const MAX_ENVELOPE_DEPTH: usize = 128;
 
 /// Records whether the limit was reached, because postcard discards the text of custom errors.

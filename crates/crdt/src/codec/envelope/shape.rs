@@ -178,8 +178,12 @@ impl<T: Shape, const N: usize> Shape for [T; N] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Causal, GSet, LwwMap, MvCell, OrMap, Packet, SetUnion};
-    use crate::{Dot, DotRange, LwwEntry, ObjectId, ReplicaId, Timestamp};
+    use crate::causal::DotRange;
+    use crate::delta::Packet;
+    use crate::lattice::SetUnion;
+    use crate::store::LwwEntry;
+    use crate::{Causal, GSet, LwwMap, MvCell, OrMap};
+    use crate::{Dot, ObjectId, ReplicaId, Timestamp};
 
     /// The expected fingerprints, which do not depend on the compiler.
     const FROZEN: [u32; 29] = [

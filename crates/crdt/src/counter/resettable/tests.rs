@@ -1,5 +1,6 @@
 use super::*;
-use crate::{Causal, CausalReplica, DotFun, IdentityReused, Lattice, ObjectId, OrMap, ReplicaId};
+use crate::causal::{DotFun, IdentityReused};
+use crate::{Causal, CausalReplica, Lattice, ObjectId, OrMap, ReplicaId};
 use proptest::prelude::*;
 
 type Counter = CausalReplica<ResettableCounter>;

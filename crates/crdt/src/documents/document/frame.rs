@@ -6,9 +6,9 @@
 //! |---|---|
 //! | 4 | `CRDT` |
 //! | 1 | the version, 4 |
-//! | 1 | the kind, from the table of [`Enveloped::KIND`](crate::Enveloped::KIND) |
+//! | 1 | the kind, from the table of [`Enveloped::KIND`](crate::encoding::Enveloped::KIND) |
 //! | 4 | the length of the payload |
-//! | 4 | the [shape](crate::Shape) |
+//! | 4 | the [shape](crate::encoding::Shape) |
 //! | 4 | the CRC-32 of the 14 bytes above, which tells a damaged length from a torn tail |
 //! | any | the payload, in the [compact format](crate::codec::compact) |
 //! | 4 | the CRC-32 of the payload |

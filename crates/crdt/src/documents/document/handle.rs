@@ -58,14 +58,14 @@ use crate::lattice::Difference as _;
 /// For all peers together, a handle keeps at most 1,024 unacknowledged deltas with an encoded size
 /// of at most 1 MiB. For each peer, it keeps the peer's name, a few integers, up to 128 recently
 /// exchanged replica IDs and map keys, the reasons why changes were refused, and at most one
-/// [`Digest`](crate::Digest).
+/// [`Digest`](crate::causal::Digest).
 ///
 /// **Trust.** Checksums detect accidental damage. A peer can change or remove any data, so
 /// authenticate the channel. Set a [memory limit](Self::with_memory_limit) for bytes from others.
 ///
 /// **When not to use it.** A document is loaded in one piece, and a first sync sends it in one
 /// message, of at most [`MAX_DOCUMENT_BYTES`](super::MAX_DOCUMENT_BYTES). Split larger data into
-/// several documents, or use a [`MapReplica`](crate::MapReplica). A document does not
+/// several documents, or use a [`MapReplica`](crate::store::MapReplica). A document does not
 /// garbage-collect the tombstones of remove-wins types; a [`CausalReplica`] can.
 #[derive(Debug)]
 pub struct Document<T> {

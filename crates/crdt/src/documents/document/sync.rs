@@ -64,7 +64,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// of other reconnections follow the size of the difference.
     ///
     /// After a restart, or if the peer is far behind, copies that differ exchange
-    /// [`Digest`](crate::Digest)s, which summarise the writes that each copy has seen. The exchange
+    /// [`Digest`](crate::causal::Digest)s, which summarise the writes that each copy has seen. The exchange
     /// takes time linear in the size of the document, but sends only the values that the peer's
     /// digest lacks. A large change that is lost or refused is sent again only after 4 more calls
     /// of this method, or after up to 320 calls if it keeps failing. Later changes wait with it,

@@ -76,7 +76,7 @@ impl Edit<'_, Json> {
     /// let _ = a.change(|doc| doc.set_keyed("", &cart, &["sku"]));
     /// a.join(&b.change(|doc| doc.set("/0/paid", &json!(true))))?;
     /// assert_eq!(a.get("/1"), Some(json!({"sku": "tea", "count": 2, "paid": true})));
-    /// # Ok::<(), crdt::IdentityReused>(())
+    /// # Ok::<(), crdt::causal::IdentityReused>(())
     /// ```
     ///
     /// # Errors
@@ -122,7 +122,7 @@ impl Edit<'_, Json> {
     /// let _ = a.change(|doc| doc.replace("/0", &json!({"name": "jam"})));
     /// a.join(&b.change(|doc| doc.set("/0/paid", &json!(true))))?;
     /// assert_eq!(a.to_value(), json!([{"name": "jam"}, {"paid": true}]));
-    /// # Ok::<(), crdt::IdentityReused>(())
+    /// # Ok::<(), crdt::causal::IdentityReused>(())
     /// ```
     ///
     /// # Errors

@@ -60,9 +60,9 @@ use crate::traits::view::ViewError;
 /// | two kinds for one line: `header`, `list`, `blockquote`, `code-block` or `table` | one wins |
 ///
 /// **Order and join.** The state is a `Text` and a set of *marks*, joined by the rules of
-/// [`DotStore`](crate::DotStore). A mark applies one format to the range between two cursors, and
-/// has a logical time. For each character and key, the covering mark with the greatest time and
-/// author wins.
+/// [`DotStore`](crate::causal::DotStore). A mark applies one format to the range between two
+/// cursors, and has a logical time. For each character and key, the covering mark with the greatest
+/// time and author wins.
 ///
 /// **Invariants.** A new mark has a greater time than all marks at its replica, and replaces the
 /// marks of its key that it covers. A mark has no effect until its characters have arrived.
@@ -111,7 +111,7 @@ pub enum RichTextError {
     #[error(transparent)]
     Position(#[from] PositionError),
     /// A Quill delta is malformed, or a value has more than
-    /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) levels.
+    /// [`MAX_ENVELOPE_DEPTH`](crate::encoding::MAX_ENVELOPE_DEPTH) levels.
     #[error(transparent)]
     Value(#[from] ViewError),
 }

@@ -47,7 +47,7 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// | an insertion, and removal of the text from its map or list | only the inserted text stays |
 ///
 /// **Order and join.** Each inserted character and each deletion of a character is an event. States
-/// are compared and joined by the rules of [`DotStore`](crate::DotStore).
+/// are compared and joined by the rules of [`DotStore`](crate::causal::DotStore).
 ///
 /// **Invariants.** Replicas with the same live events read the same text. If a delta arrives before
 /// the one that inserted its neighbouring character, its text appears at the end until that other
@@ -275,7 +275,7 @@ impl Edit<'_, Text> {
     /// let _ = a.change(|text| text.set("Buy tea!"));
     /// a.join(&b.change(|text| text.set("buy green tea")))?;
     /// assert_eq!(a.state().store().to_string(), "Buy green tea!");
-    /// # Ok::<(), crdt::IdentityReused>(())
+    /// # Ok::<(), crdt::causal::IdentityReused>(())
     /// ```
     #[doc(alias("update", "diff"))]
     pub fn set(&mut self, text: &str) {

@@ -47,8 +47,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 /// assert_eq!(snapshot, tags);
 /// ```
 ///
-/// **When not to use it.** If you keep no snapshots, [`MapOf`](crate::MapOf) is simpler and needs
-/// no `std`. Each of the two types decodes the bytes of the other. To remove keys, use
+/// **When not to use it.** If you keep no snapshots, [`MapOf`](crate::lattice::MapOf) is simpler
+/// and needs no `std`. Each of the two types decodes the bytes of the other. To remove keys, use
 /// [`LwwMap`](crate::LwwMap) or [`OrMap`](crate::OrMap).
 #[derive(Clone)]
 pub struct PersistentMap<K, L> {

@@ -37,8 +37,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 /// assert_eq!(left.len(), 1_002);
 /// ```
 ///
-/// **When not to use it.** If you keep no snapshots, [`SetUnion`](crate::SetUnion) is simpler and
-/// needs no `std`. Each of the two types decodes the bytes of the other.
+/// **When not to use it.** If you keep no snapshots, [`SetUnion`](crate::lattice::SetUnion) is
+/// simpler and needs no `std`. Each of the two types decodes the bytes of the other.
 #[derive(Clone)]
 pub struct PersistentSet<T> {
     elements: OrdSet<T>,

@@ -95,8 +95,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
     /// update keeps the key present.
     ///
     /// This method does not compile for values that discard losing writes
-    /// ([`DotStore::FORGETS_LOSERS`]), such as [`LwwCell`](crate::LwwCell). Write a tombstone to
-    /// such a value instead.
+    /// ([`DotStore::FORGETS_LOSERS`]), such as [`LwwCell`](crate::store::LwwCell). Write a
+    /// tombstone to such a value instead.
     ///
     /// ```compile_fail
     /// use crdt::store::LwwCell;
@@ -145,7 +145,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
     /// survive.
     ///
     /// Like `remove`, this method does not compile for values that discard losing
-    /// writes, such as [`LwwCell`](crate::LwwCell).
+    /// writes, such as [`LwwCell`](crate::store::LwwCell).
     pub fn clear(&mut self) {
         let keys: Vec<K> = self.keys().cloned().collect();
         for key in keys {

@@ -2,8 +2,9 @@
 
 use super::searching::INDEX_FROM;
 use super::*;
+use crate::causal::DotSet;
 use crate::causal::dot_store::look_for;
-use crate::{CausalContext, CausalReplica, DotSet, ObjectId, ReplicaId};
+use crate::{CausalContext, CausalReplica, ObjectId, ReplicaId};
 use alloc::collections::{BTreeMap, BTreeSet};
 use proptest::collection::btree_set;
 use proptest::prelude::*;

@@ -168,8 +168,8 @@ where
     /// `other` must be a full state. An entry of `other` is stale if this map has purged further
     /// than `other`, the entry's timestamp is in the purged range, and this map has no equal or
     /// newer entry for the key. A stale entry means that the sender either missed a removal or
-    /// broke its [`Promise`](crate::Promise) not to write such a low timestamp. A plain join drops
-    /// stale entries silently.
+    /// broke its [`Promise`](crate::causal::Promise) not to write such a low timestamp. A plain
+    /// join drops stale entries silently.
     ///
     /// # Errors
     /// [`Behind`] if `other` has stale entries. This map is unchanged. Send this map's full state
@@ -202,9 +202,9 @@ where
     /// [`difference`](crate::Difference::difference).
     ///
     /// `horizon` is the garbage-collection watermark. It is computed from the replicas' promises,
-    /// which are lower bounds on their future timestamps. Each [`Promise`](crate::Promise) must
-    /// describe this map: its `counter` must be the number of writes that the replica has made to
-    /// this map, and its `time` must bound the timestamps of the replica's later writes to this
+    /// which are lower bounds on their future timestamps. Each [`Promise`](crate::causal::Promise)
+    /// must describe this map: its `counter` must be the number of writes that the replica has made
+    /// to this map, and its `time` must bound the timestamps of the replica's later writes to this
     /// map. The map does not count its writes, so the caller must track a dot for each write:
     ///
     /// ```

@@ -280,7 +280,8 @@ impl Hash for Counted {
 
 #[test]
 fn a_replica_hands_the_seed_and_the_order_of_bytes_on() {
-    let mut replica = crate::MapReplica::<Counted, crate::MvCell<u8>>::new(crate::ReplicaId(1));
+    let mut replica =
+        crate::store::MapReplica::<Counted, crate::MvCell<u8>>::new(crate::ReplicaId(1));
     for key in ["a", "b", "c"] {
         let _written = replica.write(Counted(key.into()), |cell, dot| cell.write(dot, 7));
     }

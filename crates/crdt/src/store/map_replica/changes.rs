@@ -108,8 +108,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     ///
     /// `seen` must come from [`events_of_key`](Self::events_of_key) on a replica of this same map,
     /// because another map can use the same dots. This is not checked. Unlike a
-    /// [`ReadContext`](crate::ReadContext), `seen` does not identify the object that was read,
-    /// because this method is meant for key-value stores whose clients name the key in each
+    /// [`ReadContext`](crate::causal::ReadContext), `seen` does not identify the object that was
+    /// read, because this method is meant for key-value stores whose clients name the key in each
     /// request.
     ///
     /// # Panics

@@ -171,7 +171,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DotSet, ReplicaId};
+    use crate::ReplicaId;
+    use crate::causal::DotSet;
 
     fn run(replica: u64, first: u64, last: u64) -> DotRange {
         DotRange {

@@ -3,12 +3,9 @@
 use alloc::vec::Vec;
 
 use super::MapReplica;
-use crate::store::KeyIndex;
 use crate::store::map_replica::Budget;
-use crate::{
-    CausalContext, Cut, Dot, Knowledge, Lattice as _, Listing, LwwCell, MvCell, ReplicaId,
-    Timestamp,
-};
+use crate::store::{Cut, KeyIndex, Knowledge, Listing, LwwCell};
+use crate::{CausalContext, Dot, Lattice as _, MvCell, ReplicaId, Timestamp};
 
 type Map = MapReplica<&'static str, MvCell<u8>>;
 

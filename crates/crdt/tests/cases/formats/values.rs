@@ -2,7 +2,20 @@
 //! can be added but not changed.
 
 use super::erased::Erased;
+use crdt::causal::{
+    BehindFrontier, DotFun, DotRange, DotSet, DotStore, HeldBack, MergeReport, OwnerView, Promise,
+    Promises, ReadContextError, Stability,
+};
+use crdt::counter::GCounter;
+use crdt::delta::{DeltaBuffer, Gap};
+use crdt::lattice::{LexicographicPair, MapOf, Pair};
 use crdt::laws::{Script, Step};
+use crdt::register::{PutError, Siblings, TooManySiblings};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{
+    Budget, Change, Claim, Closed, Cut, Interval, Knowledge, LwwCell, LwwEntry, MapReplica,
+    Truncated,
+};
 use crdt::*;
 use std::fmt::Debug;
 

@@ -15,7 +15,7 @@ use crate::api::{Mode, StoredCell};
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "C: Serialize",
-    deserialize = "C: crdt::Cell + serde::de::DeserializeOwned"
+    deserialize = "C: crdt::causal::Cell + serde::de::DeserializeOwned"
 ))]
 #[non_exhaustive]
 pub enum Outcome<C = StoredCell> {

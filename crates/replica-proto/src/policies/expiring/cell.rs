@@ -67,7 +67,7 @@ use super::{Condition, Lifetime};
 /// let _missed = a.change(|cell| _ = Expiring::set_deadline(cell, 20, 100, Condition::Always));
 /// a.join(&add(&mut b, "late", 150))?;
 /// assert!(a.as_of(200).store.iter().eq(&["late"]));
-/// # Ok::<(), replica::crdt::IdentityReused>(())
+/// # Ok::<(), replica::crdt::causal::IdentityReused>(())
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]

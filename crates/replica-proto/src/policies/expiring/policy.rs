@@ -21,7 +21,7 @@ use crate::policies::replies;
 /// [`Reply::from_outcome`]. [`Command::Get`] reads the value.
 ///
 /// ```
-/// use replica::crdt::{DotFun, Edit, counter::Count};
+/// use replica::crdt::{causal::DotFun, Edit, counter::Count};
 /// use replica::policies::expiring::{Condition, ExpiringValue, Expiry, KeyStep, Operation, Step};
 /// use replica::{CausalWrite, Cluster, Command, Level, NodeId, Outcome, Request};
 ///

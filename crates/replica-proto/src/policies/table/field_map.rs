@@ -44,7 +44,7 @@ use crate::policies::integer::parse_integer;
 /// let _sent = a.change(|map| _ = FieldMap::increment(map, "visits".into(), 2));
 /// a.join(&b.change(|map| _ = FieldMap::increment(map, "visits".into(), 3)))?;
 /// assert_eq!(a.get(b"visits"), Some("5".into()));
-/// # Ok::<(), replica::crdt::IdentityReused>(())
+/// # Ok::<(), replica::crdt::causal::IdentityReused>(())
 /// ```
 #[doc(alias = "hash")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 //!
 //! [`TombstoneGc::report`] decides: a tombstone is purged if nothing in its report holds it back.
 //! The purge checks the report of the earliest possible tombstone, and leaves the conditions that
-//! depend on the timestamp to the [`Horizon`](crdt::Horizon). The explanation and the purge
+//! depend on the timestamp to the [`Horizon`](crdt::causal::Horizon). The explanation and the purge
 //! therefore cannot disagree.
 
 use crdt::store::{OwnerView, Promise, Promises};

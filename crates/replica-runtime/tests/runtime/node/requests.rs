@@ -1,6 +1,6 @@
 //! Request options, encodings, subscriptions and status.
 
-use replica_runtime::crdt::GCounter;
+use replica_runtime::crdt::counter::GCounter;
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Error, IdempotencyKey, LastWriterWins, Level, NodeState};
 use serde::{Deserialize, Serialize};

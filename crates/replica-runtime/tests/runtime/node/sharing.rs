@@ -4,7 +4,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use replica::policies::expiring::Ttl;
 use replica::storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
-use replica_runtime::crdt::{GCounter, Max};
+use replica_runtime::crdt::{Max, counter::GCounter};
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Error, LastWriterWins, Level, RequestError, Value};
 use std::panic::AssertUnwindSafe;

@@ -1,4 +1,4 @@
-//! The counter of a key: a [`crdt::RunningTotalCounter`] as a bare dot store, with a 64-bit value.
+//! The counter of a key: a [`crdt::counter::RunningTotalCounter`] as a bare dot store, with a 64-bit value.
 
 use crdt::causal::DotFun;
 

@@ -90,7 +90,7 @@ impl Edit<'_, RichText> {
     ///
     /// # Errors
     /// [`RichTextError`] if the position is beyond the end of the text, or `value` is nested too
-    /// deeply (see [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH)).
+    /// deeply (see [`MAX_ENVELOPE_DEPTH`](crate::encoding::MAX_ENVELOPE_DEPTH)).
     pub fn insert_embed(
         &mut self,
         position: usize,
@@ -112,7 +112,7 @@ impl Edit<'_, RichText> {
     ///
     /// # Errors
     /// [`RichTextError`] if the range is not within the text, or `value` is nested too deeply (see
-    /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH)).
+    /// [`MAX_ENVELOPE_DEPTH`](crate::encoding::MAX_ENVELOPE_DEPTH)).
     #[doc(alias = "mark")]
     pub fn format(
         &mut self,
@@ -129,7 +129,7 @@ impl Edit<'_, RichText> {
     ///
     /// # Errors
     /// [`RichTextError`] if the range is not within the text, or `value` is nested too deeply (see
-    /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH)).
+    /// [`MAX_ENVELOPE_DEPTH`](crate::encoding::MAX_ENVELOPE_DEPTH)).
     pub fn format_with(
         &mut self,
         range: impl RangeBounds<usize>,
