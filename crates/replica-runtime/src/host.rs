@@ -3,7 +3,7 @@
 //! The Redis server `replicad` uses this module to run two keyspaces with its own wire format. Most
 //! applications do not need it.
 //!
-//! - A [`Machine`] is the node's state machine. It wraps one sans-IO [`replica::Node`] for each of
+//! - A [`Machine`] is the node's state machine. It wraps one sans-IO [`replica::protocol::Node`] for each of
 //!   its one or two keyspaces.
 //! - An [`Actor`] is the node's event loop. It passes a batch of inputs to the state machine,
 //!   commits the resulting changes to a [`Disk`], and only then sends the resulting messages and

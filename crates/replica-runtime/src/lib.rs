@@ -48,7 +48,7 @@
 //! | Back up and restore | [`Node::snapshot`] |
 //! | Monitor a node | [`Node::status`], and [`tracing`] events |
 //! | Start a cluster in a test | [`testing::Cluster`] |
-//! | Use another network or storage | [`net::Transport`], [`replica::Storage`] |
+//! | Use another network or storage | [`net::Transport`], [`replica::storage::Storage`] |
 
 #[doc(hidden)]
 pub mod cluster;
@@ -69,10 +69,11 @@ pub mod testing;
 mod value;
 
 #[doc(no_inline)]
+pub use replica::driver::SubscriptionError;
+#[doc(no_inline)]
 pub use replica::layout::{Change, Layout, LayoutStatus, Plan};
 pub use replica::policies::expiring::Ttl;
-#[doc(no_inline)]
-pub use replica::{Bytes, Level, NodeId, RequestError, Session, SubscriptionError};
+pub use replica::{Bytes, Level, NodeId, RequestError, Session};
 pub use {crdt, replica};
 
 #[doc(inline)]

@@ -1,7 +1,7 @@
 //! The key expressions of a cluster. The README lists them.
 
 use replica_runtime::NodeId;
-use replica_runtime::replica::MAX_NODES;
+use replica_runtime::replica::api::MAX_NODES;
 use std::fmt::Display;
 
 /// The maximum length of a cluster name, which every frame carries.

@@ -5,5 +5,5 @@ mod layers;
 
 #[test]
 fn modules_import_only_from_lower_modules() {
-    layers::assert_layers("", &["storage", "driver", "stores", "compat"]);
+    layers::assert_layers("", &["storage", "driver", "stores"]);
 }

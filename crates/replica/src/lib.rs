@@ -95,7 +95,6 @@
     )
 )]
 
-mod compat;
 pub mod driver;
 #[cfg(test)]
 mod layout_tests;
@@ -123,6 +122,3 @@ pub use self::{
     driver::{Cluster, ClusterBuilder, ClusterError, NodeHandle, Subscription},
     stores::{CausalStore, GossipStore, MajorityStore, ReadMode, TimestampedStore, siblings},
 };
-
-#[doc(hidden)]
-pub use self::compat::*;

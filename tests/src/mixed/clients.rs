@@ -1,7 +1,8 @@
 //! The clients of one key, which work in rounds.
 
 use rand::rngs::ChaCha8Rng;
-use replica::{Level, NodeId, RequestId};
+use replica::api::RequestId;
+use replica::{Level, NodeId};
 
 use super::cluster::{Cluster, Request, Subject};
 use super::history::{Call, Pattern, Round};

@@ -2,9 +2,11 @@
 
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
+use replica::api::RequestId;
 use replica::layout::{Change, Layout};
 use replica::policies::register::Register;
-use replica::{ClockKind, Config, Level, Node, NodeId, Now, RequestId, Start};
+use replica::protocol::{Node, Now, Start};
+use replica::{ClockKind, Config, Level, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

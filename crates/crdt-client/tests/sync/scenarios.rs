@@ -2,7 +2,8 @@
 
 use crdt::document::cluster::internal::{MAX_FRAME_BYTES, Operation, ToDevice, ToNode};
 use crdt_client::SyncError;
-use replica_runtime::replica::{Command, Mode};
+use replica_runtime::replica::Command;
+use replica_runtime::replica::api::Mode;
 use replica_runtime::{Bytes, Error};
 
 use crate::support::*;

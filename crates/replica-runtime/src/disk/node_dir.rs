@@ -374,7 +374,7 @@ pub(super) fn write_restored(
 ) -> Result<(), NodeDirError> {
     // A node that was added later finds the members in the layout that its store holds.
     let added_later =
-        terms.filter(|terms| (terms.nodes + 1..=replica::MAX_NODES).contains(&owner.node.0));
+        terms.filter(|terms| (terms.nodes + 1..=replica::api::MAX_NODES).contains(&owner.node.0));
     let invitation = added_later.map(|terms| Invitation {
         cluster: owner.cluster,
         terms,

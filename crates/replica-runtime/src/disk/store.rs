@@ -1,7 +1,7 @@
 //! The store of a node: a database file and its log.
 //!
 //! A [`Store`] commits one batch of changes, across all partitions of both keyspaces, atomically
-//! (group commit). [`PartitionStore`] exposes one partition as a [`replica::Storage`], from which a
+//! (group commit). [`PartitionStore`] exposes one partition as a [`replica::storage::Storage`], from which a
 //! node can be restored.
 //!
 //! # Start-up state

@@ -29,9 +29,9 @@ pub enum Signal {
     Reachable(NodeId, bool),
     /// The failure detector has started or stopped suspecting a peer.
     Suspected(NodeId, bool),
-    /// Finish recovery from fewer replicas than is safe. See [`replica::Node::handle_accept_loss`].
+    /// Finish recovery from fewer replicas than is safe. See [`replica::protocol::Node::handle_accept_loss`].
     AcceptLoss,
-    /// Raise the garbage-collection watermark. See [`replica::Node::handle_horizon`].
+    /// Raise the garbage-collection watermark. See [`replica::protocol::Node::handle_horizon`].
     RaiseHorizon(Timestamp),
     /// Pass all changes to the store now, instead of at the end of the sync interval.
     Save,
@@ -40,9 +40,9 @@ pub enum Signal {
     /// Process the requests and messages that are already queued, close the store and end the event
     /// loop.
     Stop,
-    /// Start or stop gossiping with a node. See [`replica::Node::handle_gossip_peer`].
+    /// Start or stop gossiping with a node. See [`replica::protocol::Node::handle_gossip_peer`].
     GossipPeer(NodeId, bool),
-    /// A peer's message is arriving slowly. See [`replica::Node::handle_receiving`].
+    /// A peer's message is arriving slowly. See [`replica::protocol::Node::handle_receiving`].
     Receiving(NodeId),
 }
 

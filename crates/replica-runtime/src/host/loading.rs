@@ -74,7 +74,7 @@ impl<'a> Source<'a> {
         self
     }
 
-    /// Creates the [`replica::Node`] of the keyspace `space` from the stored data. Use this for a
+    /// Creates the [`replica::protocol::Node`] of the keyspace `space` from the stored data. Use this for a
     /// node's first or only keyspace, which manages the cluster's layout. For a second keyspace,
     /// use [`follower`](Self::follower).
     ///
@@ -91,7 +91,7 @@ impl<'a> Source<'a> {
         Node::open(config, start, stored, random(), self.now)
     }
 
-    /// Creates the [`replica::Node`] of a second keyspace from the stored data. It uses the layout
+    /// Creates the [`replica::protocol::Node`] of a second keyspace from the stored data. It uses the layout
     /// of `leader`, the first keyspace.
     ///
     /// # Errors

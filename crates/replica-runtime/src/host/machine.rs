@@ -17,7 +17,7 @@ pub type Batches = Vec<(Space, PartitionId, WriteBatch)>;
 /// A resource that a request holds, such as a share of a memory budget. Dropping it releases it.
 pub type Permit = Box<dyn Send>;
 
-/// The state machine of a node process: one [`replica::Node`] for each of its one or two keyspaces,
+/// The state machine of a node process: one [`replica::protocol::Node`] for each of its one or two keyspaces,
 /// which share a store and a transport.
 ///
 /// The state machine performs no I/O. It routes requests and messages to its keyspaces, and
@@ -55,14 +55,14 @@ pub trait Machine: Send + Sync + Sized + 'static {
     fn handle_message(&mut self, from: NodeId, message: Self::Message, admission: Admission);
 
     /// Returns whether a message may be processed ahead of the requests and messages that are
-    /// already queued. Return `true` for [`NodeMessage::Layout`](replica::NodeMessage::Layout), so
+    /// already queued. Return `true` for [`NodeMessage::Layout`](replica::protocol::NodeMessage::Layout), so
     /// that heavy load cannot stall a layout change.
     fn is_urgent(message: &Self::Message) -> bool {
         let _ = message;
         false
     }
 
-    /// Passes the first keyspace's layout to the second with [`replica::Node::lead`]. The event
+    /// Passes the first keyspace's layout to the second with [`replica::protocol::Node::lead`]. The event
     /// loop calls this after every input. The default does nothing, which suits a node with one
     /// keyspace.
     fn lead(&mut self, now: Now) {
@@ -136,7 +136,7 @@ pub enum Flush {
     Optional,
 }
 
-/// One keyspace of a node, as the event loop sees it: the operations of a [`replica::Node`] that do
+/// One keyspace of a node, as the event loop sees it: the operations of a [`replica::protocol::Node`] that do
 /// not depend on its conflict resolution [`Policy`].
 pub trait Keyspace {
     /// Returns the node's configuration.
@@ -191,19 +191,19 @@ pub trait Keyspace {
         None
     }
 
-    /// Returns the progress of a layout change. See [`replica::Node::layout_status`].
+    /// Returns the progress of a layout change. See [`replica::protocol::Node::layout_status`].
     fn layout_status(&self, now: Now) -> Option<LayoutStatus> {
         let _ = now;
         None
     }
 
-    /// Starts to apply a plan, if the keyspace has a layout. See [`replica::Node::handle_plan`].
+    /// Starts to apply a plan, if the keyspace has a layout. See [`replica::protocol::Node::handle_plan`].
     fn handle_plan(&mut self, id: RequestId, plan: Plan, now: Now) {
         let _ = (id, plan, now);
     }
 
     /// Removes and returns the results of the plans that were passed to
-    /// [`handle_plan`](Self::handle_plan). See [`replica::Node::take_applied`].
+    /// [`handle_plan`](Self::handle_plan). See [`replica::protocol::Node::take_applied`].
     fn take_applied(&mut self) -> Vec<(RequestId, Result<u32, ApplyError>)> {
         Vec::new()
     }

@@ -240,7 +240,7 @@ impl Builder {
     ///
     /// A node serves as soon as it starts, and [`peers`](Self::peers) needs to list only some nodes.
     /// It keeps links to those, and to about eight other [members](super::Node::members). The IDs can
-    /// be any distinct numbers from 1 to [`MAX_NODES`](replica::MAX_NODES). A node from
+    /// be any distinct numbers from 1 to [`MAX_NODES`](replica::api::MAX_NODES). A node from
     /// [`Node::gossip`](super::Node::gossip) needs none, and has a fanout of 5 by default.
     pub const fn gossip(mut self, fanout: u32) -> Self {
         self.fanout = Some(fanout);

@@ -22,7 +22,7 @@ pub(super) const SPACE: Space = Space::Strings;
 /// The capacity for uncommitted keys that is kept between batches.
 const KEPT_KEYS: usize = 1 << 8;
 
-/// One [`replica::Node`] and its subscribers.
+/// One [`replica::protocol::Node`] and its subscribers.
 pub(crate) struct Single<P: Policy> {
     pub(crate) node: replica::protocol::Node<P>,
     changes: Arc<Changes>,

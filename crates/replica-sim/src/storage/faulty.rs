@@ -100,7 +100,7 @@ pub struct FaultRates {
 /// let mut left = Vec::new();
 /// disk.scan(Table::Meta, &mut |key, _| Ok(left.push(key.to_vec())))?;
 /// assert_eq!(left, [b"first"]);
-/// # Ok::<(), replica::StorageError>(())
+/// # Ok::<(), replica::storage::StorageError>(())
 /// ```
 #[doc(alias = "fault injection")]
 #[derive(Debug)]

@@ -143,7 +143,7 @@ impl Cluster {
     /// Starts a new cluster of `nodes` nodes with the default configuration.
     ///
     /// # Errors
-    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if the background
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if the background
     /// thread cannot be started.
     pub fn new(nodes: u32) -> Result<Self, ClusterError> {
         Self::builder(nodes).build()
@@ -361,7 +361,7 @@ impl<P: Policy> Cluster<P> {
         self.inner.engine.placement()
     }
 
-    /// Computes the [checksum](crate::checksum) of a node's live entries.
+    /// Computes the [checksum](crate::protocol::checksum) of a node's live entries.
     ///
     /// Nodes with the same live entries have the same checksum. A failed node has the checksum of
     /// an empty node. The call takes time linear in the number of entries, and the node keeps

@@ -5,10 +5,10 @@
 //! wait.
 //!
 //! A driver reports every message that it receives to the detector. When the detector changes its
-//! verdict on a peer, the driver calls [`handle_suspected`](crate::Node::handle_suspected) on the
-//! [`Node`](crate::Node). The node then routes around the suspected peer but fails no requests. The
+//! verdict on a peer, the driver calls [`handle_suspected`](crate::protocol::Node::handle_suspected) on the
+//! [`Node`](crate::protocol::Node). The node then routes around the suspected peer but fails no requests. The
 //! driver reports definite information, such as a closed connection, immediately with
-//! [`handle_reachable`](crate::Node::handle_reachable).
+//! [`handle_reachable`](crate::protocol::Node::handle_reachable).
 //!
 //! `replicad` feeds all traffic on its peer connections to a [`PhiAccrual`] detector. The
 //! in-process [`Cluster`](crate::Cluster) needs no detector, because it knows which nodes are up.
@@ -189,7 +189,7 @@ const MAX_INTERVAL_MS: u64 = 3_600_000;
 /// }
 /// assert!(detector.is_available(NodeId(2), 10_000));
 /// assert!(!detector.is_available(NodeId(2), 20_000));
-/// # Ok::<(), replica::liveness::PhiConfigError>(())
+/// # Ok::<(), replica::driver::liveness::PhiConfigError>(())
 /// ```
 #[doc(alias = "phi accrual failure detector")]
 #[derive(Debug, Clone)]

@@ -83,7 +83,7 @@ impl CausalStore {
     /// may be up to 1 MiB.
     ///
     /// # Errors
-    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `replication_factor`
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if `replication_factor`
     /// is 0 or greater than `nodes`.
     pub fn new(nodes: u32, replication_factor: u32) -> Result<Self, ClusterError> {
         let builder = Cluster::builder(nodes).configure(|config| {

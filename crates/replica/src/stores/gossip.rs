@@ -74,7 +74,7 @@ impl GossipStore {
     /// `fanout` random peers.
     ///
     /// # Errors
-    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `fanout` is 0.
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if `fanout` is 0.
     pub fn new(nodes: u32, fanout: u32) -> Result<Self, ClusterError> {
         Self::with_policy(nodes, fanout)
     }
@@ -85,7 +85,7 @@ impl<P: Policy> GossipStore<P> {
     /// each node gossips with `fanout` random peers.
     ///
     /// # Errors
-    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `fanout` is 0.
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if `fanout` is 0.
     pub fn with_policy(nodes: u32, fanout: u32) -> Result<Self, ClusterError> {
         let builder = Cluster::builder(nodes).configure(|config| {
             config.gossip = Some(Gossip {

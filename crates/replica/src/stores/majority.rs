@@ -111,7 +111,7 @@ impl MajorityStore {
     /// Starts a store of `nodes` nodes, all up and empty.
     ///
     /// # Errors
-    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if the background
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if the background
     /// thread cannot be started.
     pub fn new(nodes: u32) -> Result<Self, ClusterError> {
         Cluster::new(nodes).map(Self::from)

@@ -22,7 +22,7 @@ pub trait StepPolicy: Policy {
     /// The reply to one step.
     type Reply;
 
-    /// Returns the command that executes `steps` on `key`, in the [`Mode`](crate::Mode) that the
+    /// Returns the command that executes `steps` on `key`, in the [`Mode`](crate::api::Mode) that the
     /// steps need.
     fn command(key: Bytes, steps: impl IntoIterator<Item = Self::Step>) -> Command<Self::Write>;
 

@@ -73,7 +73,7 @@ impl TimestampedStore {
     /// replication factor of 3 or more prevents that.
     ///
     /// # Errors
-    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `owners` is 0 or
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if `owners` is 0 or
     /// greater than `nodes`.
     pub fn new(nodes: u32, owners: Option<u32>) -> Result<Self, ClusterError> {
         Self::with_mode(nodes, owners, ReadMode::Quorum)
@@ -84,7 +84,7 @@ impl TimestampedStore {
     /// `owners` is the replication factor. See [`new`](Self::new) for its default.
     ///
     /// # Errors
-    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `owners` is 0 or
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if `owners` is 0 or
     /// greater than `nodes`.
     pub fn with_mode(
         nodes: u32,

@@ -72,7 +72,7 @@ impl ClusterBuilder {
     }
 
     /// Sets the initial gossip peers of one node, overriding the shared
-    /// [`Gossip::peers`](crate::Gossip::peers) list. Has no effect unless the cluster uses gossip.
+    /// [`Gossip::peers`](crate::api::Gossip::peers) list. Has no effect unless the cluster uses gossip.
     pub fn peers(mut self, node: NodeId, peers: impl IntoIterator<Item = NodeId>) -> Self {
         self.peers.insert(node, peers.into_iter().collect());
         self

@@ -7,9 +7,8 @@ use super::engine::Work;
 use super::latency::Latency;
 use super::waiting::{Place, Waiting};
 use super::*;
-use crate::{
-    Command, Guarantees, Level, Outcome, PartitionId, Request, RequestError, RequestId, Session,
-};
+use crate::api::{PartitionId, RequestId};
+use crate::{Command, Guarantees, Level, Outcome, Request, RequestError, Session};
 
 fn put(key: &'static str, value: &'static str) -> Command {
     let bytes = |text: &'static str| Bytes::from_static(text.as_bytes());
@@ -178,7 +177,7 @@ fn a_message_left_while_somebody_reads_is_taken_back_by_who_left_it() {
     partition.handle_request(RequestId(1), put, engine.now());
     let outputs = partition.take_ready().outputs.into_iter();
     let mut sent = outputs.filter_map(|output| match output {
-        crate::Output::Send { envelope, .. } => Some(envelope),
+        crate::protocol::Output::Send { envelope, .. } => Some(envelope),
         _ => None,
     });
     let delivery = shard::Delivery {
@@ -208,7 +207,7 @@ fn a_partition_whose_owners_have_all_failed_keeps_nobody_waiting() {
 
 #[test]
 fn an_answer_and_its_waiter_may_come_in_either_order() {
-    let waiting = Waiting::<crate::StoredCell>::default();
+    let waiting = Waiting::<crate::api::StoredCell>::default();
     let answer = || Err(RequestError::NodeFailed(NodeId(1)));
     waiting.answer(RequestId(1), answer());
     assert!(matches!(
@@ -227,7 +226,7 @@ fn an_answer_and_its_waiter_may_come_in_either_order() {
 
 #[test]
 fn the_answer_to_a_waiter_that_has_given_up_is_dropped() {
-    let waiting = Waiting::<crate::StoredCell>::default();
+    let waiting = Waiting::<crate::api::StoredCell>::default();
     let Place::Waits(place) = waiting.register(RequestId(1)) else {
         panic!("there is no answer yet");
     };
@@ -316,7 +315,7 @@ fn a_node_that_gossips_is_recovered_however_few_it_has_heard_of() {
     let fanout = 1;
     let peers = vec![NodeId(1), NodeId(2)];
     let builder = Cluster::builder(9)
-        .configure(|config| config.gossip = Some(crate::Gossip { fanout, peers }));
+        .configure(|config| config.gossip = Some(crate::api::Gossip { fanout, peers }));
     let cluster = builder.build().expect("a valid configuration");
     cluster.fail(NodeId(9));
     assert_eq!(cluster.recover(NodeId(9)), Ok(()));

@@ -14,7 +14,7 @@ use replica_proto::protocol::{MessageOf, Node, NodeOutput, Now};
 /// and reachability hints to the inner node through [`node_mut`](Self::node_mut). Collect all
 /// output with [`take_ready`](Self::take_ready).
 ///
-/// The driver must follow the rules documented on [`Partition`](crate::Partition). All nodes of a
+/// The driver must follow the rules documented on [`Partition`](crate::protocol::Partition). All nodes of a
 /// cluster must use the same codec.
 ///
 /// ```
@@ -34,7 +34,7 @@ use replica_proto::protocol::{MessageOf, Node, NodeOutput, Now};
 ///         nodes[to.0 as usize - 1].handle_bytes(NodeId(1), &bytes, now)?;
 ///     }
 /// }
-/// # Ok::<(), replica::codec::CodecError>(())
+/// # Ok::<(), replica::driver::codec::CodecError>(())
 /// ```
 pub struct CodedNode<P: Policy, C = Postcard> {
     node: Node<P>,

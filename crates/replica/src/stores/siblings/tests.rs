@@ -1,7 +1,7 @@
 //! Limits of a node, and what it says of more.
 
 use super::*;
-use crate::codec::{CodecError, Json};
+use crate::driver::codec::{CodecError, Json};
 
 const SMALL: Limits = Limits {
     max_key_bytes: 2,

@@ -1,6 +1,6 @@
 //! The size of a cluster, and what follows from it by the documentation of the stores.
 
-use replica::Placement;
+use replica::api::Placement;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
