@@ -317,7 +317,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let of_writer = |range: &DotRange| range.replica == writer;
         let left: CausalContext = self.knowledge().base().ranges().filter(of_writer).collect();
         let is_news = self.map.close(writer);
-        if is_news {
+        // The first replica to close the writer had all its surviving events. This replica's base may
+        // also have lost ones, from a transfer that began before the loss.
+        if is_news && !self.closed.contains(writer) {
             Arc::make_mut(&mut self.closed).record(writer, &left);
         }
         is_news

@@ -142,3 +142,22 @@ fn parts_of_a_reply_leave_no_context_for_keys_that_were_overwritten_later() {
         assert_eq!(listed, keys);
     }
 }
+
+#[test]
+fn closing_a_writer_that_a_peer_has_closed_revives_no_lost_event() {
+    let mut source = Map::new(A);
+    let surviving = source.write("a", |cell, dot| cell.write(dot, 1));
+    let mut peer = Map::new(ReplicaId(3));
+    peer.join(&surviving.listing).expect("another writer");
+    let lost = source.write("b", |cell, dot| cell.write(dot, 1));
+    peer.close(A);
+
+    let mut copy = Map::new(B);
+    for listing in [&surviving.listing, &lost.listing] {
+        copy.join(listing).expect("another writer");
+    }
+    copy.note_closed(peer.closed());
+    assert!(copy.close(A));
+    assert!(copy.closed().left().contains(surviving.dot));
+    assert!(!copy.closed().left().contains(lost.dot));
+}
