@@ -127,7 +127,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   sync message for type `T`.
     /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
     ///   `T` wrote data that this version cannot hold.
-    /// - [`DocumentError::NeedsCompactFormat`] if `message` has the compatible format.
+    /// - [`DocumentError::NeedsCompactFormat`] if the peer speaks only the compatible format.
     /// - [`DocumentError::OverMemoryLimit`] if `message` exceeds the handle's memory limit. If the
     ///   peer's digest alone exceeds it, sync stops in both directions.
     /// - [`DocumentError::WrongDocument`] if `message` belongs to another document.

@@ -180,7 +180,8 @@ impl Packet {
         Ok((bytes, tables))
     }
 
-    /// Decodes all but the delta. Returns `None` for a short packet that is not for `expected`.
+    /// Decodes all but the delta. Returns `None` for a short packet that is not for `expected`, and
+    /// for a compatible message whose sender also speaks this protocol.
     pub(super) fn decode<'a, T: Shape>(
         bytes: &'a [u8],
         expected: Option<Route>,
@@ -191,8 +192,15 @@ impl Packet {
         let Some((stated, rest)) = split_short(bytes) else {
             if !bytes.starts_with(frame::START) {
                 // The envelope's checks tell a compatible message from damage and from other data.
-                let refuse = |_: &[u8]| Err(DocumentError::NeedsCompactFormat);
-                decode_with::<CompatibleMessage<T>, _>(bytes, MAX_DOCUMENT_BYTES, refuse)?;
+                let mut is_ignored = false;
+                let refuse = |payload: &[u8]| {
+                    is_ignored = is_from_compact_handle(payload);
+                    Err(DocumentError::NeedsCompactFormat)
+                };
+                match decode_with::<CompatibleMessage<T>, _>(bytes, MAX_DOCUMENT_BYTES, refuse) {
+                    Err(DocumentError::NeedsCompactFormat) if is_ignored => return Ok(None),
+                    refused => drop(refused?),
+                }
             }
             let payload = unframe(bytes, DOCUMENT_MESSAGE, Causal::<T>::SHAPE)?;
             let mut body = Body::new(payload, Tables::new(usize::MAX), budget);
@@ -256,6 +264,16 @@ impl<'a> Body<'a> {
         self.rest = rest;
         Ok(value)
     }
+}
+
+/// Returns whether a compatible message comes from a compact handle of release 0.1, which sends one
+/// after many unanswered packets. Such a handle pads the varint of its version with a zero byte.
+fn is_from_compact_handle(payload: &[u8]) -> bool {
+    let fields =
+        postcard::take_from_bytes::<(ObjectId, ReplicaId, Option<ReplicaId>, u64)>(payload);
+    fields.is_ok_and(|(_, rest)| {
+        matches!(payload[..payload.len() - rest.len()], [.., 0x80..=0xff, 0])
+    })
 }
 
 /// Returns the second checksum and the parts of an intact short packet.

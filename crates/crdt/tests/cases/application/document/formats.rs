@@ -45,6 +45,17 @@ fn compatible_message_is_refused_with_the_remedy_and_changes_nothing() {
     assert_eq!(format!("{doc:?}"), before);
 }
 
+/// A compact handle of 0.1.5 sends such a message in place of every 16th unanswered packet.
+#[test]
+fn compatible_message_of_a_compact_peer_is_ignored() {
+    let message = "43524454036100f5d9f4ce070101028100000101010101000001010100000101016b\
+        0101010101780101010000e26033a9";
+    let mut doc = Doc::new_with_random(ID, 2);
+    let before = save(&doc);
+    assert_eq!(doc.receive("peer", &unhex(message)), Ok(Vec::new()));
+    assert_eq!(save(&doc), before);
+}
+
 #[test]
 fn every_truncation_and_bit_flip_is_refused_and_changes_nothing() {
     let (mut a, mut b) = pair();
