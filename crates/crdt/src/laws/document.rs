@@ -16,8 +16,7 @@ use super::{Choice, Choices, Event, Generate, Generated};
 use super::{History, LawViolation, Script, check_equal, check_script};
 use crate::causal::inspect::{Inspection, found_dots};
 use crate::causal::{Causal, ObjectId, ReplicaId};
-use crate::codec::{Shape, encode};
-use crate::document::format::File;
+use crate::codec::Shape;
 use crate::document::{Document, SavePoint};
 use crate::lattice::Lattice as _;
 use crate::sequence::Unit;
@@ -43,8 +42,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Stored for T {}
 /// The function runs 32 fixed [`Script`]s (sequences of changes and message deliveries). After each
 /// step, it checks that:
 ///
-/// - Saved bytes reopen as the same state. So does a file in the
-///   [compatible format](crate::document::Format), if that format can hold the state.
+/// - Saved bytes reopen as the same state.
 /// - The concatenated incremental saves from [`Document::changes_since`] reopen as that state too.
 /// - Sync messages deliver the sender's state.
 /// - An [`Observer`]'s patches turn the old view into the new view.
@@ -95,8 +93,7 @@ struct Device<T> {
     view: Option<Value>,
     /// The latest of the replica IDs that this device has used. No other device uses them.
     last_id: u64,
-    /// `None` on every second device, until it reopens its file. Such a device stands for a stored
-    /// document of version 0.1: it records no steps, and its file has the compatible format.
+    /// `None` on every second device, until it reopens its file. Such a device records no steps.
     history: Option<undo::History<T>>,
     /// The view at each number of undoable steps, since the last remote change.
     views: BTreeMap<usize, Value>,
@@ -247,19 +244,7 @@ impl<T: Generate + Undo + Stored> Device<T> {
     /// Brings the file and the view up to date, and compares them with the document.
     fn check(&mut self) -> Checked {
         self.check_bytes(SAVING, &required(SAVING, self.document.save())?)?;
-        let file = File {
-            document: self.document.id(),
-            state: self.document.replica.state(),
-        };
-        if self.history.is_none()
-            && let Ok(compatible) = encode(&file)
-        {
-            self.check_bytes(SAVING, &compatible)?;
-            self.file = compatible;
-            self.saved = SavePoint::default();
-        } else {
-            self.check_chunks()?;
-        }
+        self.check_chunks()?;
         self.check_patches()
     }
 

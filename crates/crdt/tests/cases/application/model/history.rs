@@ -35,7 +35,6 @@ struct Device {
     document: Document<Board>,
     model: Place,
     writer: Writer,
-    /// Only the compact format has undo.
     history: History<Board>,
     steps: Steps,
     observer: Observer<Board>,
