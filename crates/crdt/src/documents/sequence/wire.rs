@@ -205,7 +205,7 @@ fn encode_for<E: serde::ser::Error>(runs: &Runs) -> Result<Packed, E> {
     let is_compact = has_tables::<E>();
     if !is_compact && runs.iter().any(Run::is_undo) {
         return Err(E::custom(
-            "only a compact document can hold the text and positions that an undo has restored",
+            "only `Document::save` can encode the text and positions that an undo has restored",
         ));
     }
     Ok(encode(runs, is_compact))

@@ -109,6 +109,7 @@ impl<P: Policy> Node<P> {
         let base = partition.replica().knowledge().base();
         self.baselines.update(base, &self.config, now_ms);
         let mut offers = Vec::new();
+        // A baseline is large, and pays off only on a link whose peer replies.
         for output in &mut outputs[first..] {
             if let NodeOutput::Send { to, message } = output
                 && self.links.is_acknowledging(*to)

@@ -46,7 +46,7 @@ const STATE_BYTES: usize = 512;
 /// The format of the state: [`Stored`], the number of partitions, and the highest promised ballot.
 const FORMAT: u32 = 7;
 
-/// The format that release 0.1.0 stored. It lacks the ballot, and is rewritten on opening.
+/// A format that releases up to 0.1.5 stored. It lacks the ballot, and is rewritten on opening.
 const FORMAT_BEFORE_LAYOUTS: u32 = 6;
 
 /// The stored form of everything except the cells, the event log and the operations.

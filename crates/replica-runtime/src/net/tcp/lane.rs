@@ -447,7 +447,7 @@ impl Writer<'_> {
             if written == 0 {
                 return Poll::Ready(Err(LinkError::Closed));
             }
-            // Peers up to 0.1.3 do not reply to data, so they give no other sign of life.
+            // A full socket buffer drains only if the peer acknowledges bytes, so the link is alive.
             if was_blocked {
                 self.heartbeats.note_progress(Instant::now());
             }

@@ -386,7 +386,7 @@ impl<P: Policy> Links<P> {
         let limits = self.limits;
         let may_collect = self.is_collecting && traffic == Traffic::Push;
         let link = self.touch(to);
-        // Only a peer that acknowledges marks can read a batch of pushes.
+        // Collected pushes wait for room, which only acknowledgements free.
         if may_collect && link.is_acknowledging() {
             link.collect((message, bytes), limits, now_ms, send);
         } else {

@@ -285,7 +285,7 @@ async fn a_later_connection_takes_the_place_of_an_earlier() {
     assert_eq!(next(&records.messages).await.1, b"2"[..]);
 }
 
-/// Accepts what node 1 dials, and shakes hands as node 2 of release 0.1.4.
+/// Accepts what node 1 dials, and shakes hands as node 2 .
 pub(super) async fn play_node_two(listener: &TcpListener) -> (TcpStream, Hello) {
     let (mut stream, _) = listener.accept().await.expect("it dials");
     let mut buffer = BytesMut::new();
