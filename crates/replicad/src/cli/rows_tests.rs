@@ -137,10 +137,14 @@ fn text_in_another_encoding_needs_the_flag() {
     check("a.resp", b"SET caf\xe9 1\n", &["error: ... --encoding"]);
     for (text, key) in [("a\t1\r\nb\t2\r\n", "a=1"), ("ключ\t1\nb\t2", "ключ=1")] {
         let little = utf16(text, u16::to_le_bytes);
+        check("a.tsv", &little, &["error: ... --encoding utf-16le"]);
         check("a.tsv --encoding utf-16le", &little, &[key, "b=2"]);
     }
-    let big = utf16("a,1\nb,2\n", u16::to_be_bytes);
-    check("a.csv --encoding utf-16be", big, AB);
+    check(
+        "a.csv",
+        utf16("a,1\nb,2\n", u16::to_be_bytes),
+        &["error: ... --encoding utf-16be"],
+    );
 }
 
 #[test]

@@ -81,7 +81,8 @@ impl Source {
             (Some((marked, _)), Some(TextEncoding::Binary)) if marked != UTF_8 => (None, 0),
             (Some((marked, bytes)), _) => (Some(marked), bytes),
             (None, Some(TextEncoding::Named(named))) => (Some(named), 0),
-            (None, _) => (None, 0),
+            (None, Some(TextEncoding::Binary)) => (None, 0),
+            (None, None) => refuse_unmarked_utf16(&sample).map(|()| (None, 0))?,
         };
         input.read_exact(&mut [0; 3][..mark_bytes])?;
         sample.drain(..mark_bytes);
@@ -165,6 +166,28 @@ fn refuse_other_files(sample: &[u8]) -> io::Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Refuses UTF-16 without a byte order mark, which can be valid UTF-8. A dump may have as many NUL
+/// bytes, but not in each of its tabs and line feeds.
+fn refuse_unmarked_utf16(sample: &[u8]) -> io::Result<()> {
+    let is_utf16 = |low: usize, min_ascii: usize| {
+        let is_ascii = |unit: &[u8]| unit.len() == 2 && unit[1 - low] == 0 && unit[low] != 0;
+        let is_plausible =
+            |unit: &[u8]| is_ascii(unit) || !unit.iter().any(|byte| b"\t\n".contains(byte));
+        sample.chunks(2).all(is_plausible)
+            && sample.chunks(2).filter(|unit| is_ascii(unit)).count() >= min_ascii
+    };
+    // Fields that end in NUL resemble big-endian text, so that needs more evidence.
+    let name = match (is_utf16(0, 2), is_utf16(1, (sample.len() / 4).max(3) + 1)) {
+        (true, _) => "utf-16le",
+        (_, true) => "utf-16be",
+        _ => return Ok(()),
+    };
+    Err(invalid(format!(
+        "the input looks like UTF-16 without a byte order mark; pass --encoding {name}, or \
+         --encoding binary to store the bytes unchanged"
+    )))
 }
 
 /// Names gzip in the errors of the decompressor.
