@@ -128,6 +128,11 @@ impl<S: StringPolicy> Server<S> {
 }
 
 impl<S: StringPolicy> Service for Server<S> {
+    /// A query is sent once, and is lost with the connection or the process that it went to.
+    fn connected(&self, peer: NodeId) {
+        self.with_network(|it| crate::model::lock(&it.questions).abandon(peer));
+    }
+
     fn start(
         &self,
         _: &Arc<Host>,

@@ -32,7 +32,8 @@ const WAITING_QUESTIONS: usize = 64;
 /// A query or a reply. Its encoding does not depend on the policy.
 type Message = PeerMessage<Register>;
 
-/// A peer's reply, or `None` if the reply has the wrong type or too many queries are in flight.
+/// A peer's reply, or `None` if the reply has the wrong type, the peer has reconnected, or too
+/// many queries are in flight.
 /// Dropping the future ends the wait, but not the work of the peer.
 pub(super) type Reply<T> = BoxFuture<Option<T>>;
 
@@ -50,6 +51,11 @@ impl Questions {
         let next = RandomState::new().hash_one(());
         let waiting = BTreeMap::new();
         Self { waiting, next }
+    }
+
+    /// Ends the queries to `peer` without a reply.
+    pub(super) fn abandon(&mut self, peer: NodeId) {
+        self.waiting.retain(|(to, _), _| *to != peer);
     }
 }
 
