@@ -58,7 +58,8 @@ impl Engine {
             if !clears {
                 self.apply_left_over(&writer)?;
             }
-            writer.transact(Durability::Synced, |transaction| {
+            // The next log overwrites the old one, so redb must not roll this transaction back.
+            writer.transact(Durability::Confirmed, |transaction| {
                 if clears {
                     clear(transaction)?;
                 }

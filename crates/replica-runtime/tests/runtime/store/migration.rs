@@ -126,6 +126,18 @@ fn check_migrates(media: &Media, expected: &Contents, what: &str) {
 }
 
 #[test]
+fn migration_on_a_full_disk_loses_nothing() {
+    for (form, (old, expected)) in old_stores().into_iter().enumerate() {
+        let media = old.after_kill();
+        media.limit(Some(0));
+        let _may_lack_space = open(media.clone(), SyncPolicy::Always).map(|mut it| it.start(&[]));
+        let media = media.after_kill();
+        media.limit(None);
+        check_migrates(&media, &expected, &format!("form {form}"));
+    }
+}
+
+#[test]
 fn kill_or_power_loss_at_any_point_of_a_migration_loses_nothing() {
     for (form, (old, expected)) in old_stores().into_iter().enumerate() {
         for operations in 0.. {
