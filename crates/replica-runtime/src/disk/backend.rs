@@ -1,22 +1,20 @@
-//! The storage backend under redb, which can skip syncs and hold back writes.
+//! The storage backend under redb, which can hold back writes.
 
 use redb::{BackendError, StorageBackend};
 use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::error::is_unreadable;
 use super::hold::Hold;
 use super::reserve::Reserve;
 
-/// A backend that skips syncs on request, buffers writes while they are held back, and
-/// uses the preallocated reserve when the disk is full.
+/// A backend that buffers writes while they are held back, and uses the preallocated reserve when
+/// the disk is full.
 #[derive(Debug)]
 pub(super) struct SwitchedBackend {
     pub(super) medium: Arc<dyn StorageBackend>,
-    /// Whether syncs reach the disk. The database sets this for each transaction.
-    pub(super) syncs: Arc<AtomicBool>,
     pub(super) hold: Arc<Hold>,
     pub(super) reserve: Arc<Reserve>,
     pub(super) operations: Arc<AtomicU64>,
@@ -67,7 +65,7 @@ impl StorageBackend for SwitchedBackend {
         self.count_operation();
         if self.hold.is_holding() {
             self.hold.sync();
-        } else if self.syncs.load(Ordering::Relaxed) {
+        } else {
             self.medium.sync_data()?;
         }
         Ok(())

@@ -36,7 +36,6 @@ const STEP_BYTES: usize = 4 << 20;
 pub(super) struct Database {
     redb: redb::Database,
     medium: Arc<dyn StorageBackend>,
-    syncs: Arc<AtomicBool>,
     /// Grows with each read, write and sync, and so tells slow work from a disk that hangs.
     pub(super) operations: Arc<AtomicU64>,
     writing: Mutex<()>,
@@ -53,7 +52,6 @@ pub(super) struct Writer<'d> {
 /// How durable a transaction is when it returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Durability {
-    Unsynced,
     /// Synced once. If the last transaction before a crash is corrupt, redb takes it for incomplete
     /// and rolls it back.
     Synced,
@@ -74,12 +72,10 @@ impl Database {
         let length = medium.len().map_err(io::Error::from).at(path)?;
         // redb closes the medium when it refuses the file.
         let version = other_version(&*medium);
-        let syncs = Arc::new(AtomicBool::new(true));
         let hold = Arc::new(Hold::new(length));
         let operations = Arc::default();
         let backend = SwitchedBackend {
             medium: Arc::clone(&medium),
-            syncs: Arc::clone(&syncs),
             hold: Arc::clone(&hold),
             reserve: Arc::clone(reserve),
             operations: Arc::clone(&operations),
@@ -112,7 +108,6 @@ impl Database {
         let database = Self {
             redb,
             medium,
-            syncs,
             operations,
             writing: Mutex::default(),
             damage: OnceLock::new(),
@@ -188,16 +183,12 @@ impl Writer<'_> {
         change: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<(), StorageError> {
         let database = self.database;
-        let syncs = durability != Durability::Unsynced;
-        database.syncs.store(syncs, Ordering::Relaxed);
         let written = caught(|| -> Result<(), redb::Error> {
             let mut transaction = database.redb.begin_write()?;
             transaction.set_two_phase_commit(durability == Durability::Confirmed);
             change(&transaction)?;
             Ok(transaction.commit()?)
         });
-        // Sync the writes that redb makes when it closes.
-        database.syncs.store(true, Ordering::Relaxed);
         let operation = "writing to the store";
         match written {
             Ok(written) => written.map_err(|error| database.failure(operation, error)),
