@@ -63,10 +63,15 @@ impl Host {
     /// Returns whether the node has a [layout](Self::layout), and reaches enough members for the
     /// largest read or write quorum of any partition. The node counts itself if it is a member.
     pub fn reaches_quorum(&self) -> bool {
+        self.reaches_quorum_of(&|peer| self.is_reachable(peer))
+    }
+
+    /// Returns whether this node and the members that pass `is_usable` make every quorum.
+    pub(crate) fn reaches_quorum_of(&self, is_usable: &dyn Fn(NodeId) -> bool) -> bool {
         self.layout().is_some_and(|layout| {
             let quorums = layout.partitions().filter_map(|id| layout.quorums_of(id));
             let needed = quorums.map(|it| it.write.max(it.read)).max().unwrap_or(1);
-            let is_up = |(node, _): &(NodeId, _)| *node == self.node || self.is_reachable(*node);
+            let is_up = |(node, _): &(NodeId, _)| *node == self.node || is_usable(*node);
             layout.members().filter(is_up).count() >= needed as usize
         })
     }

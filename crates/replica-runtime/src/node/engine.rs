@@ -83,12 +83,22 @@ impl<P: Policy> Engine<P> {
         Some(Error::Mismatch { peer, cause })
     }
 
+    /// Returns whether `peer` is reachable and fits this node. Only TCP disconnects a peer that does not.
+    pub(super) fn replicates_with(&self, peer: NodeId) -> bool {
+        self.host.is_reachable(peer) && self.service.mismatches.get(peer).is_none()
+    }
+
     pub(super) async fn ready(&self) -> Result<(), Error> {
         loop {
             let stall = self.host.control().and_then(Control::disk_stall);
             match self.mailbox().map(|mailbox| mailbox.control().state()) {
                 Ok(_) if stall.is_some() => {}
-                Ok(NodeState::Up) if self.config.gossip.is_some() || self.host.reaches_quorum() => {
+                Ok(NodeState::Up)
+                    if self.config.gossip.is_some()
+                        || self
+                            .host
+                            .reaches_quorum_of(&|peer| self.replicates_with(peer)) =>
+                {
                     return Ok(());
                 }
                 Ok(NodeState::Failed) => {

@@ -32,7 +32,7 @@ pub(super) async fn purge_periodically<P: Policy>(engine: Weak<Engine<P>>, age: 
         // An unreachable member may hold an acknowledged write as a hint, which the watermark would
         // reject. It gets one pause to hand the write over.
         let host = &engine.host;
-        let responds = |&peer: &NodeId| host.is_reachable(peer) && !host.is_suspected(peer);
+        let responds = |&peer: &NodeId| engine.replicates_with(peer) && !host.is_suspected(peer);
         let had_time = reached_all;
         reached_all = host.current_peers().iter().all(responds);
         if !reached_all || !had_time {

@@ -39,6 +39,48 @@ impl Transport for Bus {
     }
 }
 
+/// Loses every frame.
+struct Void;
+
+impl Transport for Void {
+    fn send(&self, _: NodeId, _: Frame) {}
+}
+
+#[tokio::test]
+async fn peer_of_another_wire_version_is_named_on_a_custom_transport() {
+    let hellos: [(&[u8], _); 2] = [
+        // Version 0.1.5 sends this hello.
+        (
+            b"\x70\x0clattice Cart\x00\x03\x03\x01\x02\x02\x02\x07",
+            "an older wire version (7)",
+        ),
+        (b"\x72\x09\xff", "a newer wire version (9)"),
+    ];
+    for (hello, cause) in hellos {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let builder = Node::builder(1).transport(1..=3, move |handler| {
+            sender.send(handler).expect("the test waits");
+            Ok(Void)
+        });
+        let node = builder.start::<Text>().await.expect("it starts");
+        let handler = receiver.recv().expect("a handler");
+        handler.reachable(NodeId(2), true);
+        handler.message(NodeId(2), hello.into());
+
+        let trouble = node.status().peers[0].trouble.clone().unwrap_or_default();
+        assert!(
+            trouble.contains(cause) && trouble.contains("stop all nodes"),
+            "{trouble}"
+        );
+        let refused = node.ready().await;
+        assert!(
+            matches!(refused, Err(Error::Mismatch { .. })),
+            "{refused:?}"
+        );
+        assert_eq!(node.status().cluster, None);
+    }
+}
+
 #[tokio::test]
 async fn cluster_forms_and_serves_over_a_lossy_custom_transport() -> Result<(), Error> {
     let handlers = Arc::<Mutex<BTreeMap<_, _>>>::default();
@@ -64,10 +106,10 @@ async fn cluster_forms_and_serves_over_a_lossy_custom_transport() -> Result<(), 
     let first = handlers.lock().expect("not poisoned")[&NodeId(1)].clone();
     for garbage in [
         &b""[..],
-        b"\x70",
+        b"\x72",
         b"\x71",
         b"\x00\x01",
-        b"\x70\xff\xff\xff\xff\x0f",
+        b"\x72\x08\xff\xff\xff\xff\x0f",
     ] {
         first.message(NodeId(2), garbage.into());
     }
