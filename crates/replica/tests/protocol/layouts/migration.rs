@@ -68,13 +68,16 @@ fn open_and_kill(world: &mut World, name: char, batches: usize) {
 /// C stays down at first. A and B could not recover a lost replica of the layout key without it.
 #[test]
 fn cluster_in_format_6_changes_its_layout_after_a_kill_at_any_point_of_the_migration() {
-    for batches in 0..=PARTITIONS as usize + 1 {
+    let starts = [Start::Restore, Start::Copied];
+    let kills =
+        (0..=PARTITIONS as usize + 1).flat_map(|batches| starts.map(|start| (batches, start)));
+    for (batches, start) in kills {
         let mut world = stopped_in_format_6();
         for name in ['A', 'B'] {
             open_and_kill(&mut world, name, batches);
         }
         for name in ['A', 'B', 'D'] {
-            world.start(name, Start::Restore);
+            world.start(name, start);
         }
         world.pass(10_000, "ABD", ALL);
         let plan = world.propose('A', &to_abd());
@@ -89,6 +92,20 @@ fn cluster_in_format_6_changes_its_layout_after_a_kill_at_any_point_of_the_migra
         let read = world.complete(EVERYONE, Request::new(Command::get(KEY.into()), Level::All));
         assert_eq!(value_of(&read), Some("value".into()));
     }
+}
+
+#[test]
+fn nodes_in_format_7_without_a_layout_wait_for_the_third_replica_of_the_layout() {
+    let mut world = World::new(3);
+    EVERYONE.chars().for_each(|name| world.kill(name));
+    world.disks.retain(|(_, id), _| *id != PartitionId::LAYOUT);
+    for name in ['A', 'B', 'D'] {
+        world.start(name, Start::Restore);
+    }
+    world.pass(10_000, "ABD", ALL);
+    let plan = world.propose('A', &to_abd());
+    world.pass(1_000, "ABD", ALL);
+    assert_eq!(world.applied(plan), None);
 }
 
 /// Otherwise a node that loses only its layout would take the empty replica for a whole one.
