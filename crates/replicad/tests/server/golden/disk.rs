@@ -134,7 +134,7 @@ fn the_rows_of_a_store_are_frozen() {
     rows.extend(stored::<MultiValue>("siblings", false));
     for part in [
         "/cells/",
-        "/log/",
+        "/meta/events",
         "/meta/state",
         "/meta/operation",
         "/store/",
@@ -142,7 +142,7 @@ fn the_rows_of_a_store_are_frozen() {
         let is_there = rows.iter().any(|(name, _)| name.contains(part));
         assert!(is_there, "no row of {part}");
     }
-    check("store.txt", &rows);
+    check("store-7.txt", &rows);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn the_pieces_of_a_long_value_are_frozen() {
     check("pieces.txt", &ends.collect::<Vec<_>>());
 }
 
-/// Version 0.1.0 wrote these journal rows for the commits that [`stored`] makes.
+/// Version 0.1.0 wrote these journal rows, and made the rows of `store.txt` from them.
 #[test]
 fn the_frozen_rows_of_a_journal_become_the_frozen_rows_of_the_tables() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -188,7 +188,12 @@ fn the_frozen_rows_of_a_journal_become_the_frozen_rows_of_the_tables() {
     let mut store = Store::open(&path, StoreOptions::new(OWNER)).expect("it opens");
     store.start(&[]).expect("it starts");
     store.close().expect("it closes");
-    assert_eq!(rows("lww", &path), stored::<Lww>("lww", true));
+    let lines = include_str!("../../golden/files/store.txt").lines();
+    let frozen = lines.filter(|line| line.starts_with("lww/")).map(|line| {
+        let (name, hex) = line.split_once(' ').expect("a name and bytes");
+        (name.to_owned(), from_hex(hex))
+    });
+    assert_eq!(rows("lww", &path), frozen.collect::<Vec<_>>());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A data directory that an earlier program has left behind: the present one opens it with the same contents.
+//! A data directory that version 0.1.0 wrote opens with the same contents.
 //!
 //! It is kept as text: of each file the lines that are not zero, those that follow each other and are the same once, with
 //! how often. `UPDATE_GOLDEN=1` makes one only where there is

@@ -30,7 +30,10 @@ fn unpack(name: &str) -> Vec<u8> {
 fn manifest(node: u32) -> String {
     let (text, _) = DIRECTORY.split_once("offer.json:").expect("two files");
     text.trim_start_matches("node.json:")
-        .replace("12345678", "00000000")
+        .replace(
+            "00000000000000000000000012345678",
+            "81670dd74ccb36edf674e1797bece22b",
+        )
         .replace("\"node\": 1", &format!("\"node\": {node}"))
         .replace("siblings", "hybrid")
         .replace("\"partitions\": 2", "\"partitions\": 1")
