@@ -158,6 +158,10 @@ impl<V: Value<Policy = Lww>> scenario::Driver for Registers<V> {
         for &(node, peer) in &self.parted {
             self.nodes.report(node, peer, false);
         }
+        // Otherwise a request could join a node's current batch, ahead of the reports.
+        for node in self.nodes.running() {
+            self.nodes.inspect(node, |_| ());
+        }
     }
 
     fn cut(&mut self, from: NodeId, to: NodeId) {
