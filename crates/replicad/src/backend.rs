@@ -349,6 +349,8 @@ pub struct NodeStatus {
     pub membership: Option<Membership>,
     /// The conditions under which the node is rejecting writes.
     pub impairments: Vec<Impairment>,
+    /// Why the node that was asked cannot connect to this node, if it knows.
+    pub trouble: Option<String>,
 }
 
 /// A node's replication lag behind one peer.

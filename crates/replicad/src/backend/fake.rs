@@ -124,6 +124,7 @@ impl Fake {
             checksum: (!failed).then(|| "00ff".into()),
             membership: None,
             impairments: Vec::new(),
+            trouble: None,
         }
     }
 }

@@ -99,6 +99,11 @@ pub(super) fn table(status: &ClusterStatus) -> String {
     let recovering = states
         .filter(|state| *state == NodeState::Recovering)
         .count();
+    for node in &status.nodes {
+        if let Some(trouble) = &node.trouble {
+            let _ = writeln!(text, "no connection to {}: {trouble}", node.node);
+        }
+    }
     // One alone has all others to recover from.
     if recovering > 1 && recovering + write_quorum > status.replication_factor as usize {
         text.push_str(

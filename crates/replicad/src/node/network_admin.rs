@@ -111,7 +111,10 @@ impl Cluster for Network {
                 let answered = time::timeout_at(deadline, answer).await;
                 let silent = || {
                     let address = self.options.address_of(peer);
-                    without_data(peer, address, NodeState::Unreachable)
+                    NodeStatus {
+                        trouble: self.transport.get().and_then(|it| it.trouble(peer)),
+                        ..without_data(peer, address, NodeState::Unreachable)
+                    }
                 };
                 nodes.push(answered.ok().flatten().unwrap_or_else(silent));
             }

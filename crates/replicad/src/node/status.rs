@@ -119,6 +119,7 @@ pub(super) fn without_data(node: NodeId, address: String, state: NodeState) -> N
         checksum: None,
         membership: None,
         impairments: Vec::new(),
+        trouble: None,
     }
 }
 

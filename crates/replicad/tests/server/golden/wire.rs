@@ -411,6 +411,7 @@ fn statuses() -> Vec<StatusMessage> {
         disagreeing: vec![NodeId(1)],
         membership: None,
         impairments: Vec::new(),
+        trouble: None,
         checksum: Some("8fe1".into()),
     };
     let verdicts = [
