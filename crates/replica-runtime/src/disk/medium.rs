@@ -5,6 +5,10 @@ use std::fmt::Debug;
 use std::io;
 
 /// The bytes of one file of a store. Each method fails like the corresponding operation on a file.
+#[expect(
+    clippy::len_without_is_empty,
+    reason = "it is the length of a file, which redb asks for"
+)]
 pub trait Backend: Debug + Send + Sync + 'static {
     /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;

@@ -49,7 +49,6 @@ pub type Router<T> = Box<dyn FnMut(NodeId, T) + Send>;
 /// Each iteration passes one batch of inputs, such as requests and peers' messages, to the state
 /// machine. It commits the resulting changes to the store, and only then sends the resulting
 /// messages and replies.
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Actor<M: Machine> {
     node: NodeId,
     /// Declared before the channels, so that it is dropped before [`Control::ended`] completes.

@@ -40,7 +40,7 @@ fn sync<A: Stored, B: Stored>(
 
 /// Returns a document with every kind of run, from two writers.
 fn sample() -> Outcome<Document<Json>> {
-    let [mut a, mut b] = [1, 2].map(|writer| document::<Json>(writer));
+    let [mut a, mut b] = [1, 2].map(document::<Json>);
     a.change(|json| json.set("", &json!({"list": [-1, 0.5, {"list": [true]}]})))?;
     a.change(|json| json.set_text("/text", "hello"))?;
     b.merge(&a.save()?)?;
@@ -223,7 +223,7 @@ fn value_that_cannot_be_read_back_is_neither_saved_nor_sent() -> Outcome {
             next: None,
         },
     ] {
-        let [mut a, mut b] = [1, 2].map(|writer| document::<Register<Awkward>>(writer));
+        let [mut a, mut b] = [1, 2].map(document::<Register<Awkward>>);
         a.change(|register| register.set(value));
         for error in [a.save().unwrap_err(), sync(&mut a, &mut b).unwrap_err()] {
             let text = error.to_string();

@@ -36,10 +36,6 @@ const NO_ID: ReplicaId = ReplicaId(0);
 /// change for the next batch, invalidates the digest if the causal context grew, and notifies
 /// watchers.
 #[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "the settings are independent"
-)]
 pub(super) struct LocalState<P: Policy> {
     replica: MapReplica<Bytes, P::Cell>,
     clock: Clock,

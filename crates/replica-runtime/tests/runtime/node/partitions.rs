@@ -3,7 +3,7 @@
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Change, Level};
 
-use crate::node::{TestResult, Text, on_disk, patient, text, until};
+use crate::node::{TestResult, Text, on_disk, patient, text};
 
 #[tokio::test]
 async fn three_default_founders_spread_their_keys_to_a_fourth_node() -> TestResult {

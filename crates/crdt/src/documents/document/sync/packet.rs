@@ -199,7 +199,7 @@ impl Packet {
                 };
                 match decode_with::<CompatibleMessage<T>, _>(bytes, MAX_DOCUMENT_BYTES, refuse) {
                     Err(DocumentError::NeedsCompactFormat) if is_ignored => return Ok(None),
-                    refused => drop(refused?),
+                    refused => _ = refused?,
                 }
             }
             let payload = unframe(bytes, DOCUMENT_MESSAGE, Causal::<T>::SHAPE)?;
