@@ -156,18 +156,21 @@ test("the current package binds, saves and syncs with a module of version 0.1.3"
   await until(await open(name), () => doc.value, { items: [{ id: "a", title: "tea" }] });
 });
 
-syncTest("the released package uploads what the current one has saved while unloading", async () => {
-  const name = newName();
-  const page = await open(name, { offline });
-  await append(page, "tea");
-  await page.evaluate(() => {
-    Object.defineProperty(IDBRequest.prototype, "onsuccess", { set() {} });
-    doc.splice("", 0, 0, "hot ");
-    dispatchEvent(new Event("pagehide"));
-  });
-  await open(name, { beside: page, released });
-  await hasText(await open(name), "hot tea");
-});
+syncTest(
+  "the released package uploads what the current one has saved while unloading",
+  async () => {
+    const name = newName();
+    const page = await open(name, { offline });
+    await append(page, "tea");
+    await page.evaluate(() => {
+      Object.defineProperty(IDBRequest.prototype, "onsuccess", { set() {} });
+      doc.splice("", 0, 0, "hot ");
+      dispatchEvent(new Event("pagehide"));
+    });
+    await open(name, { beside: page, released });
+    await hasText(await open(name), "hot tea");
+  },
+);
 
 test("the released package opens a note that the current one has forgotten", async () => {
   const name = newName();
