@@ -115,10 +115,8 @@ impl Group {
                 durable: true,
                 ..Config::new(NodeId(node), REPLICAS)
             };
-            let mut replica: Partition =
-                Partition::bootstrap(config, u64::from(node), Now::default())
-                    .expect("the configuration is valid");
-            replica
+            Partition::bootstrap(config, u64::from(node), Now::default())
+                .expect("the configuration is valid")
         };
         Self {
             replicas: (1..=REPLICAS).map(start).collect(),
