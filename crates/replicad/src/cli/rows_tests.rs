@@ -140,11 +140,9 @@ fn text_in_another_encoding_needs_the_flag() {
         check("a.tsv", &little, &["error: ... --encoding utf-16le"]);
         check("a.tsv --encoding utf-16le", &little, &[key, "b=2"]);
     }
-    check(
-        "a.csv",
-        utf16("a,1\nb,2\n", u16::to_be_bytes),
-        &["error: ... --encoding utf-16be"],
-    );
+    let big = utf16("a,1\nb,2\n", u16::to_be_bytes);
+    check("a.csv", &big, &["error: ... --encoding utf-16be"]);
+    check("a.csv --encoding utf-16be", &big, AB);
 }
 
 #[test]

@@ -179,16 +179,15 @@ pub(crate) fn check_all_kinds<T: Serialize + DeserializeOwned>(values: &[T]) {
     check_all_kinds_but_last(values, 0);
 }
 
-/// Fails unless there is a value of every kind, except for the last `unsent` kinds. Wire version 5
-/// does not have those: `tests/messages` freezes them, or they are for sloppy quorums, which the
-/// server does not offer.
+/// Fails unless there is a value of every kind, except for the last `omitted` kinds.
+/// `tests/messages` freezes those, or they are for sloppy quorums, which the server does not offer.
 pub(crate) fn check_all_kinds_but_last<T: Serialize + DeserializeOwned>(
     values: &[T],
-    unsent: usize,
+    omitted: usize,
 ) {
     let kind = |value: &T| usize::from(postcard::to_stdvec(value).expect("it serialises")[0]);
     let shown: BTreeSet<usize> = values.iter().map(kind).collect();
-    let all: BTreeSet<usize> = (0..kinds::<T>() - unsent).collect();
+    let all: BTreeSet<usize> = (0..kinds::<T>() - omitted).collect();
     assert!(!all.is_empty());
     assert_eq!(
         shown,
