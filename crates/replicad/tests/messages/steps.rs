@@ -169,8 +169,9 @@ fn steps_their_results_and_their_cell_keep_their_bytes() {
         hex(&execution.reply),
         hex(&released),
         hex(&probe),
+        hex(replica.state().store()),
     ];
-    assert_eq!(found[..], frozen()[..4]);
+    assert_eq!(found[..], frozen()[..5]);
 }
 
 /// Returns one message of each kind that deltas and ballots need.
@@ -266,7 +267,7 @@ fn messages_outcomes_and_errors_keep_their_bytes() {
     found.push(hex(
         &signals.map(NodeMessage::<RecordCell, RecordWrite>::Signal)
     ));
-    assert_eq!(found, frozen()[4..]);
+    assert_eq!(found, frozen()[5..]);
 }
 
 #[test]
