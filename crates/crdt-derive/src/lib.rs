@@ -25,6 +25,14 @@ pub fn derive_crdt(input: TokenStream) -> TokenStream {
     expand(input, causal::derive)
 }
 
+/// Takes the place of `Crdt` if `crdt` lacks the feature `documents`, so that the error names it.
+#[doc(hidden)]
+#[proc_macro_derive(CrdtWithoutDocuments, attributes(crdt))]
+pub fn derive_crdt_without_documents(_: TokenStream) -> TokenStream {
+    let message = "`#[derive(Crdt)]` needs the feature `documents` of `crdt`";
+    quote::quote!(::core::compile_error!(#message);).into()
+}
+
 /// Makes a struct the product of its fields' lattices, in which each field joins on its own.
 ///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/lattice.md"))]

@@ -247,6 +247,9 @@ pub use self::{
     merged::{Merge, Merged},
     sequence::{List, RecordList, Text, Tree},
 };
+#[cfg(all(feature = "derive", not(feature = "documents")))]
+#[doc(hidden)]
+pub use crdt_derive::CrdtWithoutDocuments as Crdt;
 #[cfg(feature = "derive")]
 pub use crdt_derive::{Lattice, Value};
 #[cfg(all(feature = "derive", feature = "documents"))]
