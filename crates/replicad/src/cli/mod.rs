@@ -237,11 +237,18 @@ async fn ask_json<T: serde::de::DeserializeOwned>(
 ) -> Result<T, CliError> {
     let mut words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
     words.extend(arguments);
-    match client.call(&words).await? {
-        Value::Bytes(json) => serde_json::from_slice(&json)
-            .map_err(|error| format!("cannot parse the node's reply to {command}: {error}").into()),
-        other => Err(other.unexpected(command).into()),
-    }
+    let json = match client.call(&words).await? {
+        Value::Bytes(json) => json,
+        other => return Err(other.unexpected(command).into()),
+    };
+    serde_json::from_slice(&json).map_err(|error| {
+        let version = env!("CARGO_PKG_VERSION");
+        format!(
+            "cannot parse the node's reply to {command}: {error}; this is replicad {version}, so \
+             use the node's own program if it runs another version"
+        )
+        .into()
+    })
 }
 
 /// Runs the `replicad` program with the arguments of this process, and returns its exit status.
