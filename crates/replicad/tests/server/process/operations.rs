@@ -252,6 +252,34 @@ fn a_store_that_is_damaged_while_it_is_used_is_found_and_put_aside() {
 }
 
 #[test]
+fn verification_ends_if_a_peer_restarts_before_it_replies() {
+    let (cluster, metrics) = watched("[timeouts]\nrequest_ms = 12000\ndead_ms = 120000");
+    let mut cluster = cluster.begin();
+    let port = cluster.port(0).to_string();
+    let reachable = || figure(metrics, r#"replicad_peer_reachable{peer="3"}"#);
+    // A query that is sent only after the restart gets its reply, so the test then tries again.
+    until(|| {
+        // The paused node 2 keeps the verification waiting while node 3 restarts.
+        cluster.signal(1, "STOP");
+        cluster.signal(2, "STOP");
+        let verified = std::thread::scope(|scope| {
+            let verify = ["verify", "--stores", "--json", "--timeout-seconds=60"];
+            let words = [&verify[..], &["--port", &port]].concat();
+            let verification = scope.spawn(move || run(&words));
+            cluster.kill(2);
+            until(|| reachable() == Some(0.0));
+            cluster.start(2);
+            until(|| reachable() == Some(1.0));
+            cluster.signal(1, "CONT");
+            verification.join().expect("the command runs")
+        });
+        let report = serde_json::from_slice::<serde_json::Value>(&verified.stdout);
+        let report = report.unwrap_or_else(|_| panic!("{}", complaint(&verified)));
+        report["nodes"][2]["state"] == "unreachable"
+    });
+}
+
+#[test]
 fn a_subcommand_names_the_password_and_speaks_tls_and_no_secret_is_logged() {
     let mut cluster = Cluster::new();
     let directory = tempfile::tempdir().expect("a directory");
