@@ -127,13 +127,48 @@ fn check_migrates(media: &Media, expected: &Contents, what: &str) {
 
 #[test]
 fn migration_on_a_full_disk_loses_nothing() {
+    let mut failures = 0;
     for (form, (old, expected)) in old_stores().into_iter().enumerate() {
         let media = old.after_kill();
         media.limit(Some(0));
-        let _may_lack_space = open(media.clone(), SyncPolicy::Always).map(|mut it| it.start(&[]));
+        let opened = open(media.clone(), SyncPolicy::Always);
+        failures += usize::from(!opened.is_ok_and(|mut store| store.start(&[]).is_ok()));
         let media = media.after_kill();
         media.limit(None);
         check_migrates(&media, &expected, &format!("form {form}"));
+    }
+    assert!(failures > 0);
+}
+
+/// redb may roll back a corrupt last transaction. The state before it must not refer to a log that
+/// the migration has since overwritten.
+#[test]
+fn flipped_bit_after_an_interrupted_migration_is_detected_or_changes_nothing() {
+    let (old, expected) = with_log_of_format_4(true);
+    let old_log = old.log.bytes();
+    let media = (0..)
+        .map(|operations| {
+            let media = old.after_kill();
+            media.stop_after(operations);
+            let _stopped = open(media.clone(), SyncPolicy::Always).map(|mut it| it.start(&[]));
+            media.after_kill()
+        })
+        .find(|media| media.log.bytes() != old_log)
+        .expect("the migration overwrites the log");
+    let tables = media.tables.bytes();
+    let log = media.log.bytes();
+    let pages = (4096..tables.len())
+        .step_by(4096)
+        .filter(|at| tables[*at] != 0);
+    for at in pages.map(|page| page + 10) {
+        let mut altered = tables.clone();
+        altered[at] ^= 1;
+        let found = open(Media::holding(&altered, &log), SyncPolicy::Always);
+        match found.map(|store| contents(&store)) {
+            Ok(Ok(found)) => assert!(found == expected, "byte {at}"),
+            Ok(Err(_)) | Err(StoreError::Damaged { .. }) => {}
+            Err(error) => panic!("byte {at}: {error}"),
+        }
     }
 }
 
