@@ -143,10 +143,10 @@ fn migration_on_a_full_disk_loses_nothing() {
 /// redb may roll back a corrupt last transaction. The state before it must not refer to a log that
 /// the migration has since overwritten.
 #[test]
-fn flipped_bit_after_an_interrupted_migration_is_detected_or_changes_nothing() {
+fn flipped_bit_never_rolls_back_an_interrupted_migration() {
     let (old, expected) = with_log_of_format_4(true);
     let old_log = old.log.bytes();
-    let media = (0..)
+    let media = (0..1000)
         .map(|operations| {
             let media = old.after_kill();
             media.stop_after(operations);
@@ -160,16 +160,23 @@ fn flipped_bit_after_an_interrupted_migration_is_detected_or_changes_nothing() {
     let pages = (4096..tables.len())
         .step_by(4096)
         .filter(|at| tables[*at] != 0);
+    let mut detected = 0;
     for at in pages.map(|page| page + 10) {
         let mut altered = tables.clone();
         altered[at] ^= 1;
         let found = open(Media::holding(&altered, &log), SyncPolicy::Always);
         match found.map(|store| contents(&store)) {
             Ok(Ok(found)) => assert!(found == expected, "byte {at}"),
-            Ok(Err(_)) | Err(StoreError::Damaged { .. }) => {}
+            Ok(Err(_)) => {}
+            // Only a state from before the migration refers to the log.
+            Err(StoreError::Damaged { cause, .. }) => {
+                assert!(!cause.contains("of the log"), "byte {at}: {cause}");
+                detected += 1;
+            }
             Err(error) => panic!("byte {at}: {error}"),
         }
     }
+    assert!(detected > 0);
 }
 
 #[test]
