@@ -112,7 +112,8 @@ fn all_nodes_end_with_the_same_values() {
             );
             simulation.run_for(u64::from(i % 4) * 10);
         }
-        simulation.run_for(3_000);
+        // With this loss, half of the seeds need 0.8 s, and one in 20 needs over 3 s.
+        simulation.run_for(10_000);
         for key in ["k0", "k1", "k2", "k3", "k4"] {
             let first = get(&simulation, NodeId(1), key);
             assert!(first.is_some());
