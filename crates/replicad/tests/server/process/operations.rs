@@ -262,17 +262,16 @@ fn verification_ends_if_a_peer_restarts_before_it_replies() {
         // The paused node 2 keeps the verification waiting while node 3 restarts.
         cluster.signal(1, "STOP");
         cluster.signal(2, "STOP");
-        let verified = std::thread::scope(|scope| {
-            let verify = ["verify", "--stores", "--json", "--timeout-seconds=60"];
-            let words = [&verify[..], &["--port", &port]].concat();
-            let verification = scope.spawn(move || run(&words));
-            cluster.kill(2);
-            until(|| reachable() == Some(0.0));
-            cluster.start(2);
-            until(|| reachable() == Some(1.0));
-            cluster.signal(1, "CONT");
-            verification.join().expect("the command runs")
-        });
+        let mut verify = replicad(&["verify", "--stores", "--json", "--port", &port]);
+        let verify = verify.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut verify = verify.spawn().expect("it starts");
+        cluster.kill(2);
+        until(|| reachable() == Some(0.0));
+        cluster.start(2);
+        until(|| reachable() == Some(1.0));
+        cluster.signal(1, "CONT");
+        until(|| verify.try_wait().expect("a child process").is_some());
+        let verified = verify.wait_with_output().expect("it has ended");
         let report = serde_json::from_slice::<serde_json::Value>(&verified.stdout);
         let report = report.unwrap_or_else(|_| panic!("{}", complaint(&verified)));
         report["nodes"][2]["state"] == "unreachable"
