@@ -81,6 +81,8 @@ assert.equal(await third.call("R.SESSION"), "ON");
 assert.equal(await third.get("io:mine"), "v1");
 const [, values, , , , context] = await third.call("R.GET", "io:mine");
 assert.deepEqual(values, ["v1"]);
+// A client outside the session can miss a write at ONE.
+await third.call("R.LEVEL", "QUORUM");
 assert.equal(await third.call("R.SET", "io:mine", "v2", "CONTEXT", context), 1);
 assert.equal(await client.get("io:mine"), "v2");
 

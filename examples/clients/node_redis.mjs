@@ -79,6 +79,8 @@ for (const protocol of [2, 3]) {
   const read = await third.sendCommand(["R.GET", "nr:mine"]);
   const [values, context] = Array.isArray(read) ? [read[1], read[5]] : [read.values, read.context];
   assert.deepEqual(values, ["v1"]);
+  // A client outside the session can miss a write at ONE.
+  await third.sendCommand(["R.LEVEL", "QUORUM"]);
   assert.equal(await third.sendCommand(["R.SET", "nr:mine", "v2", "CONTEXT", context]), 1);
   assert.equal(await client.get("nr:mine"), "v2");
 

@@ -95,6 +95,8 @@ for protocol in (2, 3):
     assert other.get("py:mine") == "v1", "the session sees its write through any node"
     read = pairs(other.execute_command("R.GET", "py:mine", "LEVEL", "QUORUM"))
     assert read["values"] == ["v1"]
+    # A client outside the session can miss a write at ONE.
+    other.execute_command("R.LEVEL", "QUORUM")
     assert other.execute_command("R.SET", "py:mine", "v2", "CONTEXT", read["context"]) == 1
     assert client.get("py:mine") == "v2"
     assert "r.get" in client.execute_command("COMMAND DOCS", "R.GET")
