@@ -100,3 +100,9 @@ fn commit(store: &mut Store, number: u32, expected: &mut Contents) -> Result<(),
     *expected = after;
     Ok(())
 }
+
+/// Returns an offset in each page of redb that is in use, apart from the file's header.
+fn byte_of_each_page(tables: &[u8]) -> impl Iterator<Item = usize> {
+    let pages = (4096..tables.len()).step_by(4096);
+    pages.filter(|at| tables[*at] != 0).map(|page| page + 10)
+}

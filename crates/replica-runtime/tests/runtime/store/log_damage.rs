@@ -6,7 +6,7 @@ use replica_runtime::disk::{
 };
 use std::fs;
 
-use super::{Contents, PLACES, commit, contents, medium::Media, options};
+use super::{Contents, PLACES, byte_of_each_page, commit, contents, medium::Media, options};
 
 /// The offset of the first record, and the size of each record here.
 const RING: usize = 8192;
@@ -118,11 +118,8 @@ fn flipped_bit_in_the_tables_never_hides_the_log() {
     let (media, _store, states) = running();
     let tables = media.tables.bytes();
     let log = media.log.bytes();
-    let pages = (4096..tables.len())
-        .step_by(4096)
-        .filter(|at| tables[*at] != 0);
     let mut detected = 0;
-    for at in (9..320).step_by(7).chain(pages.map(|page| page + 10)) {
+    for at in (9..320).step_by(7).chain(byte_of_each_page(&tables)) {
         let mut altered = tables.clone();
         altered[at] ^= 1 << (at % 8);
         match open(&altered, &log) {

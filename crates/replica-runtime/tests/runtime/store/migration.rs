@@ -6,7 +6,9 @@ use replica_runtime::disk::{Standing, Store, StoreError, StoreFile, SyncPolicy};
 use std::fs;
 use twox_hash::XxHash3_64;
 
-use super::{Contents, PLACES, commit, contents, medium::Media, open, options, started};
+use super::{
+    Contents, PLACES, byte_of_each_page, commit, contents, medium::Media, open, options, started,
+};
 
 const JOURNAL: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("journal");
 const RECORD: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("store");
@@ -157,11 +159,8 @@ fn flipped_bit_never_rolls_back_an_interrupted_migration() {
         .expect("the migration overwrites the log");
     let tables = media.tables.bytes();
     let log = media.log.bytes();
-    let pages = (4096..tables.len())
-        .step_by(4096)
-        .filter(|at| tables[*at] != 0);
     let mut detected = 0;
-    for at in pages.map(|page| page + 10) {
+    for at in byte_of_each_page(&tables) {
         let mut altered = tables.clone();
         altered[at] ^= 1;
         let found = open(Media::holding(&altered, &log), SyncPolicy::Always);
