@@ -133,6 +133,10 @@ pub struct LwwOracle {
 }
 
 impl Oracle<Lww> for LwwOracle {
+    fn note_sent(&mut self, dot: Dot, key: &Bytes) {
+        self.minted.note_sent(dot, key);
+    }
+
     fn note_minted(&mut self, partition: &Partition) -> Result<(), String> {
         let live = |key: &Bytes| partition.replica().map().get(key)?.live();
         let news = self.minted.news(partition)?;

@@ -1,6 +1,7 @@
 //! What seeds have found, reduced to a few steps.
 
-use replica::sim::{Schedule, Step, System};
+use replica::sim::{Capacity, Schedule, Step, System};
+use replica::storage::CommitFault;
 use replica::{Config, NodeId};
 
 fn schedule(seed: u64, node: Config, steps: Vec<(u64, Step)>) -> Schedule {
@@ -249,7 +250,7 @@ fn replaced_node_that_all_peers_take_for_unreachable_notices_once_they_contact_i
 #[test]
 fn oracle_knows_the_keys_of_a_failed_commit_that_the_log_has_dropped() {
     let node = NodeId(1);
-    let fault = replica::storage::CommitFault::Whole;
+    let fault = CommitFault::Whole;
     let mut config = Config::new(node, 3);
     config.max_log_events = 2;
     config.durable = true;
@@ -278,6 +279,51 @@ fn no_machine_is_destroyed_while_a_node_without_a_disk_waits_for_it() {
     schedule.steps = vec![
         (303, Step::StandIn { node, ms: 1_325 }),
         (7_485, Step::Destroy(NodeId(2))),
+    ];
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+}
+
+/// The writes wait for room on the link, and then start in one step, which trims the short log.
+#[test]
+fn oracle_follows_writes_that_leave_the_log_in_the_step_that_issues_them() {
+    let mut node = Config::new(NodeId(1), 3);
+    node.audit_interval_ms = 1000;
+    node.restart_patience_ms = u64::MAX;
+    node.chunk_bytes = 32_768;
+    node.max_log_events = 2;
+    node.durable = true;
+    let mut capacity = Capacity::new(16_000);
+    capacity.node_bytes_per_second = 64_000;
+    capacity.queue_bytes = 65_536;
+    capacity.reports_progress = true;
+    let mut schedule = Schedule::new(System::Majority, 475, node);
+    schedule.capacity = Some(capacity);
+    schedule.shipped = true;
+    let read = |node| Step::Read {
+        node: NodeId(node),
+        key: "a".into(),
+    };
+    let node = NodeId(3);
+    let write_at_one = Step::WriteOne {
+        node,
+        key: "a".into(),
+        value: Some("v4".into()),
+    };
+    let fault = CommitFault::Whole;
+    schedule.steps = vec![
+        (2734, write(1, "a", Some("v1"))),
+        (2760, read(2)),
+        (2777, Step::Run { ms: 5 }),
+        (3095, read(1)),
+        (3184, Step::Run { ms: 5 }),
+        (3433, write(3, "a", Some("v5"))),
+        (3511, write(3, "a", Some("same"))),
+        (3627, write(3, "a", Some("v0"))),
+        (3671, write(3, "a", None)),
+        (3677, write_at_one),
+        (3700, Step::FailCommit { node, fault }),
+        (3709, Step::Run { ms: 40 }),
     ];
     let report = schedule.run();
     assert!(report.violations.is_empty(), "{report}");
