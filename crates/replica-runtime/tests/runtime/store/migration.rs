@@ -169,7 +169,7 @@ fn flipped_bit_never_rolls_back_an_interrupted_migration() {
             Ok(Err(_)) => {}
             // Only a state from before the migration refers to the log.
             Err(StoreError::Damaged { cause, .. }) => {
-                assert!(!cause.contains("of the log"), "byte {at}: {cause}");
+                assert!(!cause.contains("the log"), "byte {at}: {cause}");
                 detected += 1;
             }
             Err(error) => panic!("byte {at}: {error}"),
