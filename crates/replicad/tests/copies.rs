@@ -332,7 +332,10 @@ fn a_write_to_two_peers_takes_a_receive_buffer_at_each_and_no_copy() {
         let put = Request::new(Command::put(key(), value.clone()), Level::Quorum);
         sender.handle_request(RequestId(1), put, now());
         for output in sender.take_ready().outputs {
-            if let NodeOutput::Send { to, message } = output {
+            // A signal of flow control could arrive before the write or after it.
+            if let NodeOutput::Send { to, message } = output
+                && message.envelope().is_some()
+            {
                 all[0].0.send(to, wire::<Lww>(message).frame());
             }
         }
@@ -341,12 +344,8 @@ fn a_write_to_two_peers_takes_a_receive_buffer_at_each_and_no_copy() {
             all[1..].iter().all(|(_, inbox)| has_come(inbox))
         }));
         for (receiver, (_, inbox)) in receivers.iter_mut().zip(&all[1..]) {
-            let frame = inbox
-                .0
-                .lock()
-                .expect("unpoisoned")
-                .pop()
-                .expect("it has come");
+            let frames = std::mem::take(&mut *inbox.0.lock().expect("unpoisoned"));
+            let [frame] = frames.try_into().expect("the write is the only message");
             let read = PeerMessage::<Lww>::decode_frame(&frame).expect("a message");
             let PeerMessage::Space(KeyspaceMessage::Strings(message)) = read else {
                 panic!("another kind");
