@@ -7,6 +7,7 @@ mod batches;
 mod catching_up;
 mod clocks;
 mod closing;
+mod contention;
 mod counting;
 mod deltas;
 mod early_sends;

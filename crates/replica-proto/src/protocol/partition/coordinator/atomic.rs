@@ -6,7 +6,6 @@ use crdt::causal::DotStore as _;
 use crdt::store::Listing;
 use std::sync::Arc;
 
-use super::ballots::answer_waiting;
 use super::executions::{Next, meets_fence, next_step};
 use super::sessions;
 use super::state::{
@@ -192,7 +191,7 @@ impl<P: Policy> Coordinator<P> {
             let covered = written.covered();
             let ballot = (key.clone(), time, event.replica);
             let waiting = cx.fences.log.issue(ballot, event, covered);
-            answer_waiting(cx, key, waiting);
+            self.jobs.answer_waiting(cx, key, waiting);
             self.review_writes(cx, key, cx.local.id());
             self.pass_turn(cx, key, node_of(event.replica));
         }
@@ -201,7 +200,7 @@ impl<P: Policy> Coordinator<P> {
     /// Records that another coordinator will issue no event at `ballot`.
     pub(crate) fn note_withdrawn(&mut self, cx: &mut Context<P>, ballot: &Ballot) {
         let waiting = cx.fences.log.withdraw(ballot);
-        answer_waiting(cx, &ballot.0, waiting);
+        self.jobs.answer_waiting(cx, &ballot.0, waiting);
         self.jobs.yield_if_overtaken(cx, &ballot.0, ballot.1);
         self.review_writes(cx, &ballot.0, cx.local.id());
     }

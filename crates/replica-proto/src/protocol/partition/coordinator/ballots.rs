@@ -111,6 +111,9 @@ impl<P: Policy> Jobs<P> {
             }
             return send_state(cx, from, query, None);
         }
+        if is_acceptable {
+            self.note_refusal(key, from, &cx.config, cx.now.elapsed_ms);
+        }
         let refusal = Message::Refused {
             read: query.read,
             fence: cx.fences.bound(key),
@@ -223,6 +226,59 @@ impl<P: Policy> Jobs<P> {
         self.pause(cx, key);
     }
 
+    /// Sends the reply to a write of `key`. A writer that a fence keeps stopping gets a turn.
+    pub(super) fn send_verdict(
+        &mut self,
+        cx: &mut Context<P>,
+        key: &Bytes,
+        writer: NodeId,
+        verdict: Message<P::Cell>,
+    ) {
+        let now_ms = cx.now.elapsed_ms;
+        if matches!(verdict, Message::Fenced { .. }) {
+            self.note_refusal(key, writer, &cx.config, now_ms);
+        } else if self
+            .get_mut(key)
+            .is_some_and(|it| it.turns.note_success(writer))
+        {
+            self.wake_at(now_ms);
+        }
+        cx.send(writer, verdict);
+    }
+
+    /// Replies to the writes that have waited for the outcome of a ballot.
+    pub(super) fn answer_waiting(
+        &mut self,
+        cx: &mut Context<P>,
+        key: &Bytes,
+        waiting: Vec<Waiter>,
+    ) {
+        for write in waiting {
+            if let Some(verdict) = judge_below_fence(cx, key, write) {
+                self.send_verdict(cx, key, write.from, verdict);
+            }
+        }
+    }
+
+    /// Abandons a ballot that has no event, so that the replicas accept other ballots again.
+    pub(super) fn withdraw(&mut self, cx: &mut Context<P>, key: &Bytes, ballot: Timestamp) {
+        cx.fences.close(ballot);
+        let waiting = cx
+            .fences
+            .log
+            .withdraw(&(key.clone(), ballot, cx.local.id()));
+        self.answer_waiting(cx, key, waiting);
+        let message = Message::Prepare {
+            read: 0,
+            key: key.clone(),
+            held: 0,
+            with_knowledge: false,
+            ballot,
+            is_withdrawn: true,
+        };
+        cx.send_to_peers(&message);
+    }
+
     /// Delays the next round of `key` by a random time of about one round trip, or longer after
     /// several refusals.
     ///
@@ -324,34 +380,6 @@ fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<S
     let cell = delta.cell().clone();
     let claim = Claim::Context(known.into());
     KeyListing::new(key, cell, claim, seen).map_or(listing, |it| Arc::new(Listing::Key(it)))
-}
-
-/// Replies to the writes that have waited for the outcome of a ballot.
-pub(super) fn answer_waiting<P: Policy>(cx: &mut Context<P>, key: &Bytes, waiting: Vec<Waiter>) {
-    for write in waiting {
-        if let Some(answer) = judge_below_fence(cx, key, write) {
-            cx.send(write.from, answer);
-        }
-    }
-}
-
-/// Abandons a ballot that has no event, so that the replicas accept other ballots again.
-pub(super) fn withdraw<P: Policy>(cx: &mut Context<P>, key: &Bytes, ballot: Timestamp) {
-    cx.fences.close(ballot);
-    let waiting = cx
-        .fences
-        .log
-        .withdraw(&(key.clone(), ballot, cx.local.id()));
-    answer_waiting(cx, key, waiting);
-    let message = Message::Prepare {
-        read: 0,
-        key: key.clone(),
-        held: 0,
-        with_knowledge: false,
-        ballot,
-        is_withdrawn: true,
-    };
-    cx.send_to_peers(&message);
 }
 
 /// Returns whether this replica waits for the event of a ballot that it has promised to a

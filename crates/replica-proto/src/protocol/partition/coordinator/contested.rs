@@ -7,6 +7,8 @@
 //! 2. A issues `y` with timestamp 7. B replies `Superseded`, with its own time, 10.
 //! 3. A cannot tell whether `x` was complete before `y` arrived, so that reply does not count. A
 //!    *reissues* `y` as a new event with timestamp 11, and waits for a quorum of that event.
+//! 4. A and B include a member of every write quorum, so the new event wins over all writes that
+//!    were complete when `y` arrived. If B holds a later write by now, its reply therefore counts.
 //!
 //! A write that an atomic operation has seen must not take effect again. The coordinator therefore
 //! repeats a write only once `K - W + 1` replicas rule that out. Every ballot needs the promise of
@@ -17,6 +19,7 @@ use crdt::causal::Dot;
 use crdt::{ReplicaId, Timestamp};
 
 use super::ballots::PATIENCE_DIVISOR;
+use super::ordering::needed_for_order;
 use super::state::{Attempt, Coordinator, EventStatus, Job, Objection, Writes};
 use super::verdicts::{fate, is_live};
 use crate::api::{Policy, RequestError, Verdict};
@@ -69,7 +72,15 @@ impl<P: Policy> Coordinator<P> {
         if let Some(completed) = self.writes.pending.take_completed(key.clone(), dot) {
             self.reply_completed(cx, completed);
         }
-        self.review_writes(cx, &key, dot.replica);
+        self.review_event(cx, &key, dot);
+    }
+
+    /// Decides on the writes of a contested key, after a reply to its event `dot`.
+    pub(super) fn review_event(&mut self, cx: &mut Context<P>, key: &Bytes, dot: Dot) {
+        if dot.replica == cx.local.id() {
+            self.writes.pending.update_survey(dot, needed_for_order(cx));
+        }
+        self.review_writes(cx, key, dot.replica);
     }
 
     /// Decides on the writes that wait for the newest event of `writer`, if a replica has not
@@ -79,14 +90,14 @@ impl<P: Policy> Coordinator<P> {
     /// atomically. Any other write fails once too few replicas remain.
     pub(super) fn review_writes(&mut self, cx: &mut Context<P>, key: &Bytes, writer: ReplicaId) {
         let newest = self.writes.pending.newest_of(key, writer);
-        let Some((dot, Some(time))) = newest.map(|attempt| (attempt.dot, attempt.lost_to)) else {
+        let Some(dot) = newest.filter(|it| it.lost_to.is_some()).map(|it| it.dot) else {
             return;
         };
         if P::OFFERS_ATOMIC {
             // A replica remembers a ballot only for as long as a write can be pending.
             self.writes.fail_expired(cx, key);
         }
-        if self.writes.reissue(cx, dot, time) {
+        if self.writes.reissue(cx, dot) {
             return self.start_waiting_jobs(cx, key);
         }
         let may_repeat = |attempt: &_| is_unseen(cx, key, attempt, false);
@@ -120,24 +131,24 @@ impl<P: Policy> Coordinator<P> {
 }
 
 impl<P: Policy> Writes<P> {
-    /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.
-    /// Returns `false` if no write can be reissued now.
-    pub(super) fn reissue(&mut self, cx: &mut Context<P>, dot: Dot, time: Timestamp) -> bool {
-        let candidate = self
-            .pending
-            .to_reissue(dot, cx.config.owners_that_meet_writes());
-        let candidate = candidate.filter(|(lost, write)| is_unseen(cx, &write.key, lost, true));
-        let Some((lost, mut write)) = candidate.map(|(lost, write)| (lost.dot, write.clone()))
-        else {
+    /// Reissues the latest write that `dot` would have completed, above the times that the replicas
+    /// have reported. Returns `false` if no write can be reissued now.
+    fn reissue(&mut self, cx: &mut Context<P>, dot: Dot) -> bool {
+        let intersecting = cx.config.owners_that_meet_writes();
+        let Some((lost, write, above)) = self.pending.to_reissue(dot, intersecting) else {
             return false;
         };
-        write.above = write.above.max(time);
+        if !is_unseen(cx, &write.key, lost, true) {
+            return false;
+        }
+        let lost = lost.dot;
+        let mut write = write.clone();
+        write.above = write.above.max(above);
         match self.issue(cx, &write, 2) {
             Ok(issued) => {
                 cx.counters.writes_minted_again += 1;
                 let dot = issued.attempt.dot;
-                self.pending
-                    .move_requests(&write.key, lost, dot, issued.timestamp);
+                self.pending.move_requests(&write.key, lost, &issued);
                 let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
                 let update = issued.update.unwrap_or_else(existing);
                 self.send_pending(cx, dot, &update);

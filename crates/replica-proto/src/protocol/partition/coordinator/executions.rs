@@ -4,7 +4,6 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use std::collections::VecDeque;
 
-use super::ballots;
 use super::expiry::removes_expired;
 use super::limits::{check_reachable, replicas_needed};
 use super::sessions;
@@ -115,7 +114,7 @@ impl<P: Policy> Jobs<P> {
     pub(super) fn end_round(&mut self, cx: &mut Context<P>, key: &Bytes) {
         let round = self.get_mut(key).and_then(|queue| queue.round.take());
         if let Some(ballot) = round.and_then(|round| round.ballot) {
-            ballots::withdraw(cx, key, ballot);
+            self.withdraw(cx, key, ballot);
             self.yield_if_overtaken(cx, key, ballot);
             // The caller may be aborting all requests, so its own writes go on from the timer.
             self.wake_at(cx.now.elapsed_ms);
@@ -145,8 +144,9 @@ impl<P: Policy> Jobs<P> {
     /// Lets plain writes wait for the next ballot, if one has overtaken the withdrawn `ballot`.
     pub(super) fn yield_if_overtaken(&mut self, cx: &Context<P>, key: &Bytes, ballot: Timestamp) {
         if cx.local.time_of(key) >= ballot {
-            let patience_ms = cx.response_time.resend_after_ms(&cx.config);
-            self.yielding.begin(key, cx.now.elapsed_ms + patience_ms);
+            let least_ms = cx.response_time.resend_after_ms(&cx.config);
+            self.yielding
+                .begin(key, least_ms, &cx.config, cx.now.elapsed_ms);
         }
     }
 }

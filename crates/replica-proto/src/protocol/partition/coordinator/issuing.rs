@@ -57,7 +57,7 @@ impl<P: Policy> Writes<P> {
         attempt.time = applied.held.unwrap_or_default();
         attempt.original = P::OFFERS_ATOMIC.then(|| Arc::clone(&update.listing));
         // No request waits for a write at level `One`, but its event may complete an earlier write.
-        self.pending.note_attempt(key, &attempt);
+        self.pending.note_attempt(key, &mut attempt);
         if let Some(id) = write.operation_id() {
             self.operations.record_event(cx, id, dot);
         }

@@ -12,6 +12,7 @@ use super::sessions;
 use super::state::{Coordinator, Issued, Job, NewWrite, PendingWrite, Purpose, Writes};
 use crate::api::{Config, Floor, Level, Mode, Policy};
 use crate::protocol::partition::context::Context;
+use crate::protocol::partition::membership::Role;
 
 /// The query phase that precedes a write.
 pub(super) struct Precondition {
@@ -59,6 +60,12 @@ impl Precondition {
     }
 }
 
+/// Returns how many replicas, including this node, include a member of every write quorum.
+pub(super) fn needed_for_order<P: Policy>(cx: &Context<P>) -> usize {
+    // A node that is leaving the replica set counts itself, but is in no write quorum.
+    cx.config.owners_that_meet_writes() + usize::from(cx.members.has_role(Role::Leaver))
+}
+
 impl<P: Policy> Coordinator<P> {
     /// Starts the query phase of a write. The write starts when that phase ends.
     pub(super) fn query_before_write(
@@ -97,6 +104,7 @@ impl<P: Policy> Writes<P> {
         PendingWrite {
             id: write.request,
             dot: issued.attempt.dot,
+            first_counter: issued.new_counter(),
             timestamp: issued.timestamp,
             needed,
             took_effect: issued.took_effect,

@@ -136,6 +136,7 @@ impl<P: Policy> Writes<P> {
         let request = PendingWrite {
             id: write.request,
             dot,
+            first_counter: None,
             timestamp: cell.and_then(P::time_of).unwrap_or_default(),
             needed,
             took_effect: is_ordered || status != EventStatus::Lost,

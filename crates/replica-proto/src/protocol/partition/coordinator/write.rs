@@ -37,7 +37,7 @@ use crdt::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::limits::{check_reachable, replicas_needed};
-use super::ordering::Precondition;
+use super::ordering::{Precondition, needed_for_order};
 use super::sending::{broadcast, send_to_all};
 use super::sessions;
 use super::sloppy;
@@ -48,7 +48,6 @@ use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::Partition;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
-use crate::protocol::partition::membership::Role;
 
 impl<P: Policy> Coordinator<P> {
     /// Step 1: starts a client's write, at once unless it needs a query phase.
@@ -128,7 +127,8 @@ impl<P: Policy> Partition<P> {
             && self.lifecycle.is_ready()
             && let Some(reply) = judge_write(&mut self.cx, from, dot, listing, verdict)
         {
-            self.cx.send(from, reply);
+            let jobs = &mut self.coordinator.jobs;
+            jobs.send_verdict(&mut self.cx, listing.key(), from, reply);
         }
     }
 }
@@ -179,7 +179,7 @@ impl<P: Policy> Coordinator<P> {
     /// | The event at the replica | Counts |
     /// |---|---|
     /// | `Held` | always |
-    /// | `Replaced` or `Lost` | once `K - W + 1` replicas have held it, which makes it *ordered* |
+    /// | `Replaced` or `Lost` | if it is *ordered*, as it is once `K - W + 1` replicas have held it |
     ///
     /// Every write that was complete earlier is on one of those replicas, and has not won there. So
     /// whatever wins over an ordered event is concurrent, and may come after it. Until then, the
@@ -191,17 +191,14 @@ impl<P: Policy> Coordinator<P> {
         dot: Dot,
         status: EventStatus,
     ) {
-        // A node that is leaving the replica set counts itself, but is in no write quorum.
-        let is_leaver = cx.members.has_role(Role::Leaver);
-        let needed_for_order = cx.config.owners_that_meet_writes() + usize::from(is_leaver);
         let pending = &mut self.writes.pending;
-        let Some(completed) = pending.note_status((from, status), dot, needed_for_order) else {
+        let Some(completed) = pending.note_status((from, status), dot, needed_for_order(cx)) else {
             return;
         };
         let contested_key = completed.is_contested.then(|| completed.key.clone());
         self.reply_completed(cx, completed);
         if let Some(key) = contested_key {
-            self.review_writes(cx, &key, dot.replica);
+            self.review_event(cx, &key, dot);
         }
     }
 

@@ -20,8 +20,8 @@ pub(crate) struct Attempt<C> {
     /// retransmission cannot carry a later state of the key.
     pub(crate) original: Option<Arc<StoreListing<C>>>,
     /// If set, the event is ordered after every write that was complete when this node issued its
-    /// event with this counter. A query phase before the event proves that, and so do enough
-    /// replicas that hold the event.
+    /// event with this counter. A query phase before the event proves that. So do enough replicas
+    /// that hold the event, or that have reported earlier times in their replies to another.
     ///
     /// A write that wins over the event was then not complete when the requests up to this counter
     /// arrived.
@@ -48,6 +48,13 @@ pub(crate) struct Issued<C> {
     pub(crate) latest: Timestamp,
     pub(crate) took_effect: bool,
     pub(crate) reply: Bytes,
+}
+
+impl<C> Issued<C> {
+    /// Returns the counter of the event if it is a new one.
+    pub(crate) fn new_counter(&self) -> Option<u64> {
+        self.update.as_ref().map(|_| self.attempt.dot.counter)
+    }
 }
 
 /// The status of an event at a replica that has joined it.
@@ -99,7 +106,16 @@ impl<C> Attempt<C> {
     /// Returns the number of replicas whose replies can count towards a quorum. Once the event is
     /// effective, that includes those with a fence: they have joined it too.
     pub(crate) fn reply_count(&self) -> usize {
-        let objectors = self.objections.iter().filter(|_| self.is_effective);
+        if self.is_effective {
+            self.heard_count()
+        } else {
+            self.replies.len()
+        }
+    }
+
+    /// Returns the number of replicas that have replied in any way.
+    pub(crate) fn heard_count(&self) -> usize {
+        let objectors = self.objections.iter();
         let fenced = objectors.filter(|(id, _)| !self.has_reply_from(node_of(*id)));
         self.replies.len() + fenced.count()
     }

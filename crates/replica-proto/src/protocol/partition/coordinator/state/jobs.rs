@@ -5,8 +5,8 @@ use crdt::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::requests::Job;
-use super::turns::{Turns, Yielding};
-use crate::api::{Policy, RequestId};
+use super::turns::{MAX_CONTENDED_KEYS, Turns, Yielding};
+use crate::api::{Config, NodeId, Policy, RequestId};
 
 /// The queues of all keys that have operations.
 #[derive(Debug)]
@@ -158,6 +158,17 @@ impl<P: Policy> Jobs<P> {
             result = round.results.remove(index);
         }
         Some((job, result))
+    }
+
+    /// Records that this replica has refused a ballot or a write of `node`.
+    pub(crate) fn note_refusal(&mut self, key: &Bytes, node: NodeId, config: &Config, now_ms: u64) {
+        // A client that pauses between its operations has no queue most of the time.
+        if self.queues.len() >= MAX_CONTENDED_KEYS && !self.queues.contains_key(key) {
+            return;
+        }
+        let turns = &mut self.queues.entry(key.clone()).or_default().turns;
+        turns.note_refusal(node, config, now_ms);
+        self.remove_if_idle(key, now_ms);
     }
 
     /// Removes the queue of `key` if it is idle and has no place in a cycle of turns.

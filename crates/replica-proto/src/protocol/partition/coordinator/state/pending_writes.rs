@@ -8,7 +8,7 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::collections::{BTreeSet, VecDeque};
 
-use super::attempt::{Attempt, EventStatus, Objection};
+use super::attempt::{Attempt, EventStatus, Issued, Objection};
 use super::requests::{NewWrite, PendingWrite};
 use crate::api::{Level, NodeId, OperationId, RequestId};
 use crate::protocol::Now;
@@ -43,6 +43,19 @@ struct KeyWrites<W, C> {
     /// Never empty: a key without requests is removed.
     requests: VecDeque<PendingWrite<W>>,
     attempts: SmallVec<[Attempt<C>; 1]>,
+    survey: Option<Survey>,
+}
+
+/// The replies to an event that has lost, which serve as a query phase for later events.
+///
+/// Every write that was complete when this node issued the event is on one of the replicas that have
+/// replied. A later event above all their times therefore wins over those writes.
+#[derive(Debug, Clone, Copy)]
+struct Survey {
+    /// The counter of the event.
+    counter: u64,
+    /// The highest time in the replies.
+    time: Timestamp,
 }
 
 /// The requests that an event has completed.
@@ -83,7 +96,7 @@ impl<W> PendingWrite<W> {
 
     /// Returns whether a replica at which an event has lost counts for this request.
     fn may_lose<C>(&self, attempt: &Attempt<C>) -> bool {
-        let is_ordered = |counter| self.dot.counter <= counter;
+        let is_ordered = |counter| self.first_counter.is_some_and(|first| first <= counter);
         !self.has_to_win()
             || (attempt.skipped_count() == 0 && attempt.ordered_after.is_some_and(is_ordered))
     }
@@ -112,6 +125,7 @@ impl<W, C> Default for KeyWrites<W, C> {
         Self {
             requests: VecDeque::with_capacity(1),
             attempts: SmallVec::new(),
+            survey: None,
         }
     }
 }
@@ -198,15 +212,16 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Returns the write to reissue now that the newest event `dot` has lost, with the event that
-    /// it waits for. That is the latest write that `dot` would have completed and that has to win.
+    /// it waits for and the time to exceed. That is the latest write that `dot` would have completed
+    /// and that has to win.
     ///
-    /// A read may have returned a linearizable write, unless `intersecting` replicas have excluded
-    /// it.
+    /// The write first waits for a [`Survey`], so that its new event is ordered. A read may have
+    /// returned a linearizable write, unless `intersecting` replicas have excluded it.
     pub(crate) fn to_reissue(
         &self,
         dot: Dot,
         intersecting: usize,
-    ) -> Option<(&Attempt<C>, &NewWrite<W>)> {
+    ) -> Option<(&Attempt<C>, &NewWrite<W>, Timestamp)> {
         let writes = self.of_event(dot)?;
         let attempt = writes.attempt(dot)?;
         let waiting = writes.requests.iter().filter(|r| completes(dot, r.dot));
@@ -214,7 +229,34 @@ impl<W, C: Clone> PendingWrites<W, C> {
         let latest = waiting
             .filter(|r| !r.may_lose(attempt) || is_excluded && r.dot == dot && r.reissue.is_some())
             .max_by_key(|r| r.dot.counter)?;
-        Some((writes.attempt(latest.dot)?, latest.reissue.as_ref()?))
+        let mut above = attempt.lost_to?;
+        if let Some(first) = latest.first_counter {
+            let survey = writes.survey.filter(|it| it.counter >= first)?;
+            above = above.max(survey.time);
+        }
+        Some((writes.attempt(latest.dot)?, latest.reissue.as_ref()?, above))
+    }
+
+    /// Keeps the replies to this node's event `dot` as the key's [`Survey`], if the event has lost
+    /// and `intersecting` replicas have replied.
+    ///
+    /// Writes that need fewer replicas are compared with only that many, whether they lose or not.
+    pub(crate) fn update_survey(&mut self, dot: Dot, intersecting: usize) {
+        let key = self.keys.get(&dot);
+        let Some(writes) = key.and_then(|key| self.by_key.get_mut(key)) else {
+            return;
+        };
+        let Some(attempt) = writes.attempt(dot) else {
+            return;
+        };
+        let heard = attempt.heard_count();
+        if let Some(time) = attempt.lost_to
+            && writes.survey.is_none_or(|it| it.counter < dot.counter)
+            && (heard >= intersecting || writes.requests.iter().all(|r| heard >= r.needed))
+        {
+            let counter = dot.counter;
+            writes.survey = Some(Survey { counter, time });
+        }
     }
 
     /// Adds a request that waits for the event of `attempt`.
@@ -237,9 +279,12 @@ impl<W, C: Clone> PendingWrites<W, C> {
         }
     }
 
-    /// Records a new event of `key`, if the key has pending requests.
-    pub(crate) fn note_attempt(&mut self, key: &Bytes, attempt: &Attempt<C>) {
+    /// Records a new event of `key`, if the key has pending requests. An event above the key's
+    /// [`Survey`] becomes ordered for the requests that preceded the survey.
+    pub(crate) fn note_attempt(&mut self, key: &Bytes, attempt: &mut Attempt<C>) {
         if let Some(writes) = self.by_key.get_mut(key) {
+            let exceeded = writes.survey.filter(|it| it.time < attempt.time);
+            attempt.ordered_after = attempt.ordered_after.max(exceeded.map(|it| it.counter));
             self.keys.insert(attempt.dot, key.clone());
             writes.attempts.push(attempt.clone());
         }
@@ -249,17 +294,12 @@ impl<W, C: Clone> PendingWrites<W, C> {
     ///
     /// The lost event must not complete them. Otherwise a write that starts after the reply could
     /// lose to the reissued event, which is not at a quorum yet.
-    pub(crate) fn move_requests(
-        &mut self,
-        key: &Bytes,
-        lost: Dot,
-        reissued: Dot,
-        timestamp: Timestamp,
-    ) {
+    pub(crate) fn move_requests(&mut self, key: &Bytes, lost: Dot, reissued: &Issued<C>) {
         let requests = self.by_key.get_mut(key).map(|w| &mut w.requests);
         for request in requests.into_iter().flatten().filter(|r| r.dot == lost) {
-            request.dot = reissued;
-            request.timestamp = timestamp;
+            request.dot = reissued.attempt.dot;
+            request.first_counter = request.first_counter.or(reissued.new_counter());
+            request.timestamp = reissued.timestamp;
         }
         self.forget_idle(key);
     }

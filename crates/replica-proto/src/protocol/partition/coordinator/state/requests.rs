@@ -73,6 +73,9 @@ pub(crate) struct PendingWrite<W> {
     pub(crate) id: RequestId,
     /// The event that was issued for the write, or the event that won over it.
     pub(crate) dot: Dot,
+    /// The counter of the first event that was issued for the write. `None` while it waits for an
+    /// event from before its arrival, whose replies cannot order it.
+    pub(crate) first_counter: Option<u64>,
     pub(crate) timestamp: Timestamp,
     pub(crate) needed: usize,
     pub(crate) took_effect: bool,

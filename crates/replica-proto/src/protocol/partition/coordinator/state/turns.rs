@@ -7,10 +7,49 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-use crate::api::NodeId;
+use crate::api::{Config, NodeId};
 
-/// The most keys whose plain writes wait at one time.
-const MAX_YIELDING_KEYS: usize = 1 << 10;
+/// The most keys on which a partition owes turns to writers, and to ballots.
+pub(super) const MAX_CONTENDED_KEYS: usize = 1 << 10;
+
+/// A turn that this node owes to a slower one, whose attempts keep coming too late.
+///
+/// The time since the first attempt shows how long that node's rounds take, whether its link or its
+/// disk is slow. Each further attempt therefore makes this node wait for twice that time.
+#[derive(Debug, Clone, Copy)]
+struct Debt {
+    since_ms: u64,
+    /// Until when this node waits.
+    until_ms: u64,
+    /// When the debt ends, because the other node may have stopped trying or can never succeed.
+    end_ms: u64,
+}
+
+impl Debt {
+    const fn new(config: &Config, now_ms: u64) -> Self {
+        Self {
+            since_ms: now_ms,
+            until_ms: 0,
+            end_ms: now_ms + config.request_timeout_ms / 2,
+        }
+    }
+
+    /// Records a further attempt, and waits for at least `least_ms`.
+    fn renew(&mut self, least_ms: u64, now_ms: u64) {
+        let wait_ms = least_ms.max(2 * (now_ms - self.since_ms));
+        self.until_ms = self.end_ms.min(now_ms + wait_ms);
+    }
+}
+
+/// A node whose ballot or write this replica has refused.
+#[derive(Debug)]
+struct Refused {
+    node: NodeId,
+    debt: Debt,
+    /// Whether this node has completed a round since. It waits only then, so no two nodes wait for
+    /// each other.
+    is_passed: bool,
+}
 
 /// The order of the coordinators that run ballots on one key.
 ///
@@ -24,9 +63,31 @@ pub(crate) struct Turns {
     ahead: SmallVec<[NodeId; 4]>,
     /// When this node stops waiting for those rounds. A rival may have nothing more to do.
     until_ms: u64,
+    refused: Vec<Refused>,
 }
 
 impl Turns {
+    /// Records that a ballot or a write of `node` has come too late.
+    pub(crate) fn note_refusal(&mut self, node: NodeId, config: &Config, now_ms: u64) {
+        self.refused.retain(|it| now_ms < it.debt.end_ms);
+        match self.refused.iter_mut().find(|it| it.node == node) {
+            Some(refused) if refused.is_passed => refused.debt.renew(0, now_ms),
+            Some(_) => {}
+            None => self.refused.push(Refused {
+                node,
+                debt: Debt::new(config, now_ms),
+                is_passed: false,
+            }),
+        }
+    }
+
+    /// Records that `node` has had its turn. Returns whether it had been refused.
+    pub(crate) fn note_success(&mut self, node: NodeId) -> bool {
+        let before = self.refused.len();
+        self.refused.retain(|it| it.node != node);
+        self.refused.len() < before
+    }
+
     pub(crate) fn note_rival(&mut self, node: NodeId) {
         if !self.rivals.contains(&node) {
             self.rivals.push(node);
@@ -43,11 +104,15 @@ impl Turns {
     pub(crate) fn end_own(&mut self, now_ms: u64, turn_ms: u64) {
         self.ahead = std::mem::take(&mut self.rivals);
         self.until_ms = now_ms + turn_ms * self.ahead.len() as u64;
+        for refused in &mut self.refused {
+            refused.is_passed = true;
+        }
     }
 
     /// Records that `node` has written the event of its round back.
     pub(crate) fn end_other(&mut self, node: NodeId, now_ms: u64, turn_ms: u64) {
         self.note_rival(node);
+        self.note_success(node);
         if let Some(position) = self.ahead.iter().position(|it| *it == node) {
             self.ahead.remove(position);
             self.until_ms = now_ms + turn_ms * self.ahead.len().max(1) as u64;
@@ -56,16 +121,15 @@ impl Turns {
 
     /// Returns the time before which this node starts no ballot.
     pub(crate) fn waits_until_ms(&self) -> u64 {
-        if self.ahead.is_empty() {
-            0
-        } else {
-            self.until_ms
-        }
+        let debts = self.refused.iter().map(|it| it.debt.until_ms);
+        let turns = (!self.ahead.is_empty()).then_some(self.until_ms);
+        debts.chain(turns).max().unwrap_or(0)
     }
 
     /// Returns the time until which the order matters, even if no operation waits here.
-    pub(crate) const fn kept_until_ms(&self) -> u64 {
-        self.until_ms
+    pub(crate) fn kept_until_ms(&self) -> u64 {
+        let debts = self.refused.iter().map(|it| it.debt.end_ms);
+        debts.fold(self.until_ms, u64::max)
     }
 }
 
@@ -73,28 +137,32 @@ impl Turns {
 /// next write-back, because a stream of them would overtake every ballot.
 #[derive(Debug, Default)]
 pub(crate) struct Yielding {
-    until_ms: BTreeMap<Bytes, u64>,
+    debts: BTreeMap<Bytes, Debt>,
     has_released: bool,
 }
 
 impl Yielding {
-    /// Makes the writes of `key` wait, at most until `until_ms`.
-    pub(crate) fn begin(&mut self, key: &Bytes, until_ms: u64) {
-        if self.until_ms.len() < MAX_YIELDING_KEYS {
-            self.until_ms.insert(key.clone(), until_ms);
+    /// Makes the writes of `key` wait for `least_ms`, or longer if they have done so in vain.
+    pub(crate) fn begin(&mut self, key: &Bytes, least_ms: u64, config: &Config, now_ms: u64) {
+        if let Some(debt) = self.debts.get_mut(key).filter(|it| now_ms < it.end_ms) {
+            debt.renew(least_ms, now_ms);
+        } else if self.debts.len() < MAX_CONTENDED_KEYS {
+            let mut debt = Debt::new(config, now_ms);
+            debt.renew(least_ms, now_ms);
+            self.debts.insert(key.clone(), debt);
         }
     }
 
     pub(crate) fn end(&mut self, key: &Bytes) {
-        self.has_released |= self.until_ms.remove(key).is_some();
+        self.has_released |= self.debts.remove(key).is_some();
     }
 
     pub(crate) fn until_ms(&self, key: &Bytes) -> Option<u64> {
-        self.until_ms.get(key).copied()
+        self.debts.get(key).map(|debt| debt.until_ms)
     }
 
     pub(crate) fn forget_old(&mut self, now_ms: u64) {
-        self.until_ms.retain(|_, until_ms| *until_ms > now_ms);
+        self.debts.retain(|_, debt| now_ms < debt.end_ms);
     }
 
     /// Returns whether a wait has ended early since the previous call.
