@@ -76,8 +76,8 @@ pub(crate) enum Delivery {
     Unknown,
     /// The message is on its way, and a copy would only queue behind it.
     InFlight,
-    /// The message is on its way to a peer that has stopped making progress.
-    Stalled,
+    /// The message is on its way to a peer that has stalled, or is much slower than the others.
+    Lagging,
 }
 
 /// The peers that have yet to acknowledge messages.

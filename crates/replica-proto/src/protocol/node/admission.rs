@@ -1,8 +1,6 @@
 //! Starting a request once there is room for it. See [`flow`](super::flow).
 
 use smallvec::SmallVec;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 
 use super::flow::{Charge, HEADER_BYTES, LineId, Patience, Pressure, Queue, Queued, Signal, Size};
 use super::{Node, Origin};
@@ -14,7 +12,7 @@ use crate::protocol::{Now, Partition, State};
 const REVIEW_DIVISOR: u64 = 10;
 
 /// A request that has waited for this part of its timeout needs room only at a quorum or at its
-/// replica, and no fresh measurement of that replica.
+/// replica, and no fresh measurement of that replica. If it is to be forwarded, it keeps its turn.
 const URGENT_DIVISOR: u64 = 3;
 
 type Peers = SmallVec<[NodeId; 8]>;
@@ -100,7 +98,7 @@ impl<P: Policy> Node<P> {
             deadline_ms: now.elapsed_ms + timeout_ms.saturating_sub(waited_ms),
             request,
         };
-        if let Err(error) = self.queue.check_wait(&queued, &self.config, now.elapsed_ms) {
+        if let Err(error) = self.queue.check_arrival(&queued, now.elapsed_ms) {
             return self.reply_to(origin, Err(error));
         }
         if !self.queue.is_behind(partition, &queued)
@@ -108,10 +106,7 @@ impl<P: Policy> Node<P> {
         {
             return self.start_admitted(partition, queued, &demand, now);
         }
-        if let Err(error) = self
-            .queue
-            .check_capacity(&queued, &self.config, now.elapsed_ms)
-        {
+        if let Err(error) = self.queue.check_capacity(&queued, now.elapsed_ms) {
             return self.reply_to(origin, Err(error));
         }
         self.queue.push(LineId::new(partition, &queued), queued);
@@ -126,22 +121,15 @@ impl<P: Policy> Node<P> {
             return;
         }
         // A request that starts adds none to the queue.
-        let mut queue = std::mem::replace(&mut self.queue, Queue::new(0));
-        let mut lines: BinaryHeap<_> = queue.lines().map(Reverse).collect();
-        while let Some(Reverse((turn, line))) = lines.pop() {
-            if queue.first_of(line) != Some(turn) {
-                continue;
-            }
+        let mut queue = std::mem::replace(&mut self.queue, Queue::new(&self.config, 0));
+        let mut turns = queue.turns();
+        while let Some(line) = queue.next_line(&mut turns, now.elapsed_ms) {
             let partition = line.partition();
             let may_start = |queued: &_| self.demand(partition, queued, now.elapsed_ms);
-            let Some((queued, demand, joined)) = queue.pop_if(line, may_start) else {
-                continue;
-            };
-            let changed = joined.filter(|it| *it != line).into_iter().chain([line]);
-            lines.extend(changed.filter_map(|it| Some(Reverse((queue.first_of(it)?, it)))));
-            match queue.check_wait(&queued, &self.config, now.elapsed_ms) {
-                Ok(()) => self.start_admitted(partition, queued, &demand, now),
-                Err(error) => self.reply_to(queued.origin, Err(error)),
+            match queue.pop_if(line, &mut turns, now.elapsed_ms, may_start) {
+                Some((queued, Ok(demand))) => self.start_admitted(partition, queued, &demand, now),
+                Some((queued, Err(error))) => self.reply_to(queued.origin, Err(error)),
+                None => {}
             }
         }
         debug_assert!(
@@ -157,7 +145,7 @@ impl<P: Policy> Node<P> {
         if !now.has_reached(self.queue.due_ms) {
             return;
         }
-        for (origin, error) in self.queue.take_late(&self.config, now.elapsed_ms) {
+        for (origin, error) in self.queue.take_late(now.elapsed_ms) {
             self.reply_to(origin, Err(error));
         }
         self.start_queued(now);
@@ -278,20 +266,22 @@ impl<P: Policy> Node<P> {
         if needs.replies == 0 {
             return Some(demand);
         }
-        if level == Level::Sloppy && !queued.request.command.is_write() {
-            // The read ends in bounded time without any reply.
-            needs.peers.clear();
-        } else if level == Level::Sloppy {
-            // Stand-ins replace the replicas that have stalled.
+        let size = Size::of(needs.sent_bytes);
+        if level == Level::Sloppy {
+            // Stand-ins replace the replicas that lag.
             needs
                 .peers
-                .retain(|peer| !self.links.is_stalled(*peer, now_ms));
+                .retain(|peer| !self.links.is_lagging(*peer, now_ms));
         } else if needs.peers.len() < needs.replies {
             // The request fails at once.
             return Some(demand);
         }
+        // A small request that waits for the window of large values must not hold up other small ones.
+        let kind = (level, Size::of(needs.moved_bytes));
+        if self.links.is_wished(&needs.peers, kind) {
+            return None;
+        }
         let replies = needs.replies.min(needs.peers.len());
-        let size = Size::of(needs.sent_bytes);
         let quorum = (replies, is_urgent(queued, now_ms));
         demand.charge = self.place_in_window(&needs, level, now_ms);
         if demand.charge.is_none() && needs.only_value().is_some() {
@@ -299,7 +289,7 @@ impl<P: Policy> Node<P> {
         } else if demand.charge.is_none()
             || !self.links.have_room(&needs.peers, quorum, size, now_ms)
         {
-            self.links.note_wish(&needs.peers, (level, size), now_ms);
+            self.links.note_wish(&needs.peers, kind, now_ms);
             return None;
         }
         demand.peers = needs.peers;
@@ -345,22 +335,27 @@ impl<P: Policy> Node<P> {
         let level = queued.request.level;
         let is_urgent = is_urgent(queued, now_ms);
         // A write may be unable to leave a replica that turns out to be slow.
-        if queued.request.command.is_write()
-            && !self.links.refresh(replica, now_ms, &mut self.outputs)
-            && !is_urgent
-        {
+        let is_write = queued.request.command.is_write();
+        if is_write && !self.links.refresh(replica, now_ms, &mut self.outputs) && !is_urgent {
             return None;
         }
         let window = Charge::new(replica, level, queued.bytes).window;
         let rule = self.links.rule_for(&[replica]);
         demand.peers.push(replica);
         demand.bytes = queued.bytes;
+        // The replica passes a write on to the others, over the links that they share with this node.
+        let involved = if is_write { &owners[..] } else { &[replica] };
+        if self.links.is_wished(involved, (level, size)) {
+            return None;
+        }
         let has_room = self
             .forwards
             .replicas
             .has_room((window, is_urgent), rule, now_ms)
-            && self.links.has_room(replica, size, now_ms)
-            && !self.links.is_wished(replica, (level, size));
+            && self.links.has_room(replica, size, now_ms);
+        if !has_room && is_urgent {
+            self.links.note_wish(involved, (level, size), now_ms);
+        }
         has_room.then_some(demand)
     }
 

@@ -12,15 +12,11 @@ use crate::api::{Config, NodeId, Outcome, PartitionId, Policy, Request, RequestE
 use crate::layout::Layout;
 use crate::protocol::Now;
 use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
-use pending::{Pending, is_sloppy_read};
+use pending::Pending;
 use replicas::{Replicas, Stay};
 
 /// The latest reply makes up this part of the average size of a reply.
 const REPLY_SAMPLES: usize = 4;
-
-/// The most room that the reply to a sloppy read takes. Beside a slow replica, such reads take
-/// longer than a span, so their room cannot grow. The least room must then hold about 16 of them.
-const MOST_SLOPPY_REPLY_BYTES: usize = 2 << 10;
 
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
@@ -215,9 +211,7 @@ impl<P: Policy> Forwards<P> {
         let epoch = self.epochs.get(&owners[asked]).copied();
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
         let mut charge = Charge::new(owners[asked], forwarded.level, charged_bytes);
-        if is_sloppy_read(&forwarded) {
-            charge.bytes += self.reply_bytes.min(MOST_SLOPPY_REPLY_BYTES);
-        } else if !forwarded.command.is_write() {
+        if !forwarded.command.is_write() {
             // Reads that are sent faster than their replies can return only time out at the replica.
             charge.bytes += self.reply_bytes;
         }
@@ -226,7 +220,6 @@ impl<P: Policy> Forwards<P> {
             share: None,
             number,
             since_ms: now.elapsed_ms,
-            is_measured: !is_sloppy_read(&forwarded),
         };
         self.replicas.begin(&mut stay);
         let pending = Pending {
@@ -277,6 +270,12 @@ impl<P: Policy> Forwards<P> {
             is_refusal = pending.owners[pending.asked] != from
                 || (!pending.forwarded.command.is_write()
                     && pending.has_alternative(&self.replicas, config, now.elapsed_ms));
+        }
+        if let Err(RequestError::Recovering { .. }) = result {
+            // Each further value would take room on the link over which the replica catches up.
+            let timeout_ms = config.request_timeout_ms;
+            let until_ms = now.elapsed_ms + Rule::new(config).span_ms;
+            self.replicas.note_report(from, timeout_ms, until_ms);
         }
         if is_refusal && pending.owners.get(pending.asked) != Some(&from) {
             // The request has already moved on to another replica.

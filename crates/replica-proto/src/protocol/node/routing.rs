@@ -280,6 +280,9 @@ impl<P: Policy> Node<P> {
                 }
                 self.origins.insert(id, (origin, charge));
                 if let Some(partition) = self.partitions.get_mut(&partition) {
+                    if request.level == Level::Sloppy {
+                        partition.set_unacknowledged(&self.links.unacknowledged(now.elapsed_ms));
+                    }
                     partition.handle_request(id, request, now);
                 }
             }

@@ -275,7 +275,7 @@ impl<P: Policy> Node<P> {
             window: FetchWindow::default(),
             links: Links::new(&config, random),
             windows: Windows::default(),
-            queue: Queue::new(random),
+            queue: Queue::new(&config, random),
             produced: Vec::new(),
             hints: Vec::new(),
             unmanaged_plans: Vec::new(),

@@ -36,7 +36,8 @@ pub(super) struct Context<P: Policy> {
     pub(super) fences: Fences,
     pub(super) fetcher: Fetcher,
     pub(super) response_time: ResponseTime,
-    /// The messages that were on their way at the latest timeout. Only a `Node` knows of any.
+    /// The messages that were on their way at the latest timeout or sloppy request. Only a `Node`
+    /// knows of any.
     pub(super) unacknowledged: Unacknowledged,
     /// Until when each lagging peer wants no pushed writes.
     pub(super) paused: BTreeMap<NodeId, u64>,

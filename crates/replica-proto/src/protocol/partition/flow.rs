@@ -13,6 +13,7 @@ impl<P: Policy> Partition<P> {
         let quorum = match &request.command {
             _ if self.cx.is_gossip() => return 1,
             _ if request.level == Level::Linearizable => both,
+            Command::Get { .. } if request.level == Level::Sloppy => both,
             Command::Execute {
                 mode: Mode::AfterRead | Mode::Atomic,
                 ..
@@ -50,7 +51,8 @@ impl<P: Policy> Partition<P> {
         self.cx.outputs()
     }
 
-    /// Tells the next timeout which messages need no retransmission.
+    /// Tells the next timeout which messages need no retransmission, and the next sloppy request
+    /// which replicas lag.
     pub(crate) fn set_unacknowledged(&mut self, unacknowledged: &Unacknowledged) {
         self.cx.unacknowledged.clone_from(unacknowledged);
     }

@@ -44,14 +44,31 @@ struct Mark {
     bytes: usize,
     produced_ms: u64,
     sent_ms: u64,
+    /// All bytes that were in flight when the mark was sent.
+    ahead: usize,
+}
+
+impl Mark {
+    fn sample(&self, now_ms: u64) -> Sample {
+        Sample {
+            delay_ms: now_ms.saturating_sub(self.sent_ms),
+            bytes: self.ahead,
+        }
+    }
 }
 
 /// What an acknowledgement has measured.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sample {
     pub(crate) delay_ms: u64,
-    /// The bytes before the mark. A bare mark says nothing about the peer's speed.
+    /// The bytes in flight before the mark. A bare mark says nothing about the peer's speed.
     pub(crate) bytes: usize,
+}
+
+impl Sample {
+    pub(super) fn bytes_per_second(self) -> u64 {
+        self.bytes as u64 * 1_000 / self.delay_ms.max(1)
+    }
 }
 
 /// Messages that wait for room, each with its size and the time at which it was produced.
@@ -165,6 +182,7 @@ impl<M> Lane<M> {
             bytes: std::mem::take(&mut self.unmarked),
             produced_ms: self.produced_ms,
             sent_ms: now_ms,
+            ahead: self.room.in_flight(),
         });
     }
 
@@ -190,15 +208,25 @@ impl<M> Lane<M> {
             .marks
             .binary_search_by_key(&number, |mark| mark.number)
             .ok()?;
-        let delay_ms = now_ms.saturating_sub(self.marks[index].sent_ms);
+        let sample = self.marks[index].sample(now_ms);
         self.delivered_ms = self.marks[index].produced_ms;
         self.progress_ms = now_ms;
         let bytes = self.marks.drain(..=index).map(|mark| mark.bytes).sum();
-        self.room.acknowledge(bytes, rule, now_ms);
-        if bytes > 0 {
-            self.latest = Some((now_ms, delay_ms));
+        if sample.delay_ms < rule.expiry_ms {
+            self.room.acknowledge(bytes, rule, now_ms);
+        } else {
+            // The transport may have dropped these bytes, so they say nothing about the link's rate.
+            self.room.free(bytes);
         }
-        Some(Sample { delay_ms, bytes })
+        if sample.bytes > 0 {
+            self.latest = Some((now_ms, sample.delay_ms));
+        }
+        Some(sample)
+    }
+
+    /// Returns what the oldest mark would measure if it were acknowledged now.
+    pub(super) fn oldest(&self, now_ms: u64) -> Option<Sample> {
+        Some(self.marks.front()?.sample(now_ms))
     }
 
     /// Frees the bytes of the marks before `before_ms`, to which no acknowledgement will come.
@@ -213,8 +241,7 @@ impl<M> Lane<M> {
         let recent = self
             .latest
             .filter(|(at_ms, _)| now_ms <= at_ms + rule.span_ms);
-        let oldest = self.marks.front();
-        let waited_ms = oldest.map_or(0, |mark| now_ms.saturating_sub(mark.sent_ms));
+        let waited_ms = self.oldest(now_ms).map_or(0, |it| it.delay_ms);
         recent.map_or(waited_ms, |(_, delay_ms)| delay_ms.max(waited_ms))
     }
 

@@ -6,7 +6,7 @@ use super::room::{Rule, Size};
 use super::signal::Signal;
 use super::traffic::Traffic;
 use crate::api::Policy;
-use crate::protocol::resending::{Delivery, transit_ms};
+use crate::protocol::resending::transit_ms;
 use crate::protocol::{MessageOf, NodeMessage};
 
 /// The spans without an acknowledgement after which a node stops asking for one: two timeouts.
@@ -41,6 +41,8 @@ pub(super) struct Link<P: Policy> {
     pub(super) rule: Rule,
     /// The shortest time in which the peer has committed and acknowledged anything.
     shortest_ms: u64,
+    /// The link's rate when it last had a queue, or any higher rate since. Zero if it is unknown.
+    bytes_per_second: u64,
     next_mark: u64,
     /// When the peer last acknowledged a mark.
     acknowledged_ms: u64,
@@ -59,6 +61,7 @@ impl<P: Policy> Link<P> {
             pushed_ms: None,
             rule,
             shortest_ms: u64::MAX,
+            bytes_per_second: 0,
             next_mark: first_mark,
             acknowledged_ms: 0,
             progress_ms: 0,
@@ -132,25 +135,35 @@ impl<P: Policy> Link<P> {
 
     /// Returns whether messages to the peer wait in a long queue.
     pub(super) fn is_congested(&self, now_ms: u64) -> bool {
-        // Before the first measurement, the peer may be as distant as the span allows.
-        let distance_ms = self.shortest_ms.min(self.rule.span_ms);
-        let usual_ms = distance_ms + self.rule.span_ms / CONGESTED_DIVISOR;
-        let is_late = |size| self.delay_ms(size, now_ms) > usual_ms;
+        let is_late = |size| self.is_late(self.delay_ms(size, now_ms));
         self.peer == Peer::Acknowledging && Size::ALL.into_iter().any(is_late)
     }
 
-    /// Returns the state of the messages that may be on their way, and the time of the first.
-    pub(super) fn unacknowledged(&self, now_ms: u64) -> Option<(u64, Delivery)> {
-        let since_ms = self
-            .lanes
-            .iter()
-            .filter_map(Lane::in_flight_since_ms)
-            .min()?;
-        match self.peer {
-            Peer::Unproven => None,
-            _ if self.is_stalled(now_ms) => Some((since_ms, Delivery::Stalled)),
-            _ => Some((since_ms, Delivery::InFlight)),
-        }
+    /// Returns whether an acknowledgement that takes `delay_ms` shows a long queue.
+    fn is_late(&self, delay_ms: u64) -> bool {
+        // Before the first measurement, the peer may be as distant as the span allows.
+        let distance_ms = self.shortest_ms.min(self.rule.span_ms);
+        delay_ms > distance_ms + self.rule.span_ms / CONGESTED_DIVISOR
+    }
+
+    /// Returns whether the link has carried no more than `sample` because it could not. A few bytes
+    /// can also be late because their acknowledgement waits behind the peer's own messages.
+    fn shows_limit(&self, sample: Sample) -> bool {
+        sample.bytes >= self.rule.least_bytes && self.is_late(sample.delay_ms)
+    }
+
+    /// Returns the rate at which the peer can acknowledge bytes, if it has been measured.
+    pub(super) fn bytes_per_second(&self, now_ms: u64) -> Option<u64> {
+        let oldest = self.lanes.iter().filter_map(|lane| lane.oldest(now_ms));
+        let late = oldest.filter(|it| self.shows_limit(*it));
+        let measured = (self.bytes_per_second > 0).then_some(self.bytes_per_second);
+        late.map(Sample::bytes_per_second).chain(measured).min()
+    }
+
+    /// Returns the time from which the link's messages may be on their way, if any are.
+    pub(super) fn in_flight_since_ms(&self) -> Option<u64> {
+        let lanes = self.lanes.iter().filter(|_| self.peer != Peer::Unproven);
+        lanes.filter_map(Lane::in_flight_since_ms).min()
     }
 
     pub(super) fn has_collected(&self) -> bool {
@@ -290,6 +303,9 @@ impl<P: Policy> Link<P> {
         self.acknowledged_ms = now_ms;
         self.progress_ms = now_ms;
         if sample.bytes > 0 {
+            if self.shows_limit(sample) || sample.bytes_per_second() > self.bytes_per_second {
+                self.bytes_per_second = sample.bytes_per_second();
+            }
             // What a slow link explains is no distance.
             let distance_ms = sample.delay_ms.saturating_sub(transit_ms(sample.bytes));
             self.shortest_ms = self.shortest_ms.min(distance_ms);

@@ -11,7 +11,7 @@ use super::room::{Rule, Size};
 use super::signal::Signal;
 use super::traffic::{self, Traffic};
 use crate::api::{Config, Level, NodeId, Policy};
-use crate::protocol::resending::Unacknowledged;
+use crate::protocol::resending::{Delivery, Unacknowledged};
 use crate::protocol::{MessageOf, NodeMessage, NodeOutput};
 
 /// A request does not wait for a replica that is this many times slower than its quorum, or than
@@ -113,6 +113,28 @@ impl<P: Policy> Links<P> {
             .is_some_and(|link| link.is_stalled(now_ms))
     }
 
+    /// Returns whether `peer` has stalled, or has a queue because it is much slower than most peers.
+    ///
+    /// A queue alone proves nothing, because the busiest of equal links has one too.
+    pub(crate) fn is_lagging(&self, peer: NodeId, now_ms: u64) -> bool {
+        let Some(link) = self.links.get(&peer) else {
+            return false;
+        };
+        if link.is_stalled(now_ms) {
+            return true;
+        }
+        let rate = link.bytes_per_second(now_ms);
+        let Some(rate) = rate.filter(|_| link.is_congested(now_ms)) else {
+            return false;
+        };
+        let others = self.links.iter().filter(|(id, _)| **id != peer);
+        let rates = others.filter_map(|(_, other)| other.bytes_per_second(now_ms));
+        // This node's share of an equal link falls with the number of senders.
+        let limit = 2 * rate * self.links.len() as u64;
+        let votes = rates.map(|other| if other > limit { 1 } else { -1 });
+        votes.sum::<i32>() > 0
+    }
+
     pub(crate) fn is_congested(&self, peer: NodeId, now_ms: u64) -> bool {
         self.links
             .get(&peer)
@@ -128,9 +150,12 @@ impl<P: Policy> Links<P> {
     pub(crate) fn unacknowledged(&self, now_ms: u64) -> Unacknowledged {
         let mut unacknowledged = Unacknowledged::default();
         for peer in &self.active {
-            if let Some(link) = self.links.get(peer)
-                && let Some((since_ms, delivery)) = link.unacknowledged(now_ms)
-            {
+            if let Some(since_ms) = self.links.get(peer).and_then(Link::in_flight_since_ms) {
+                let delivery = if self.is_lagging(*peer, now_ms) {
+                    Delivery::Lagging
+                } else {
+                    Delivery::InFlight
+                };
                 unacknowledged.insert(*peer, since_ms, delivery);
             }
         }
@@ -187,23 +212,25 @@ impl<P: Policy> Links<P> {
             .is_some_and(|quorum_ms| is_urgent || fastest_full_ms > SLOWER * quorum_ms)
     }
 
-    /// Records that a request waits for room at all `peers`, unless one of them has stalled.
+    /// Lets a waiting request keep its turn at `peers`, unless one of them has stalled.
     ///
-    /// A request that is forwarded needs only one link. If it could overtake, such requests would
-    /// fill all links, and then time out at their replicas.
+    /// Later requests would otherwise take each link's room as soon as it opens, and a request that
+    /// needs two full links would never find room at both.
     pub(crate) fn note_wish(&mut self, peers: &[NodeId], kind: (Level, Size), now_ms: u64) {
         if peers.iter().any(|peer| self.is_stalled(*peer, now_ms)) {
             return;
         }
         for &peer in peers {
-            if !self.is_wished(peer, kind) {
+            if !self.is_wished(&[peer], kind) {
                 self.wishes.push((peer, kind));
             }
         }
     }
 
-    pub(crate) fn is_wished(&self, peer: NodeId, kind: (Level, Size)) -> bool {
-        self.wishes.contains(&(peer, kind))
+    /// Returns whether a request of the same kind has its turn at any of `peers`.
+    pub(crate) fn is_wished(&self, peers: &[NodeId], kind: (Level, Size)) -> bool {
+        let mut wishes = self.wishes.iter();
+        wishes.any(|(peer, of)| *of == kind && peers.contains(peer))
     }
 
     pub(crate) fn forget_wishes(&mut self) {

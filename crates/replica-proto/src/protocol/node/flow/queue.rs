@@ -4,9 +4,10 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
-use std::collections::{BTreeMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
-use super::room::Size;
+use super::room::{Room, Rule};
 use crate::api::{Config, NodeId, PartitionId, Request, RequestError, RequestId};
 use crate::protocol::node::Origin;
 
@@ -16,8 +17,11 @@ const MOST_BYTES: usize = 256 << 20;
 /// The capacity that an empty queue keeps.
 const KEPT_REQUESTS: usize = 1 << 10;
 
-/// Under overload, a request waits for at most this part of its timeout.
+/// Even under overload, a request may wait for this part of its timeout.
 const OVERLOADED_DIVISOR: u64 = 8;
+
+/// Under overload, a class keeps as many bytes as it has started in this part of the timeout.
+const BACKLOG_DIVISOR: u64 = 3;
 
 /// A call's later request precedes those that have waited for less than this part of its timeout.
 const HEAD_START_DIVISOR: u64 = 3;
@@ -53,18 +57,34 @@ pub struct Pressure {
 pub(crate) struct LineId {
     partition: PartitionId,
     class: Class,
-    is_write: bool,
     /// The node that has forwarded a read, and needs room for the reply.
     reader: Option<NodeId>,
     /// Whether the requests continue calls that have already completed a request.
     is_follow_up: bool,
 }
 
-/// The order in which lines get room, lowest first: by time, and then by arrival.
+/// The order in which the lines of a class get room, lowest first: by time, and then by arrival.
 type Turn = (i64, u64);
 
-/// The level and the size of requests.
-type Class = (u8, Size);
+/// The lines that have yet to be offered room, by class.
+pub(crate) struct Turns(BTreeMap<Class, BinaryHeap<Reverse<(Turn, LineId)>>>);
+
+/// The requests that share their part of the room, and that an overload affects together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Class {
+    level: u8,
+    is_write: bool,
+    /// The size, as a power of four.
+    magnitude: u32,
+}
+
+#[derive(Debug, Default)]
+struct Backlog {
+    /// The bytes that wait count as in flight, and those that have started as acknowledged.
+    room: Room,
+    /// Until when the class counts as overloaded, because one of its requests has waited in vain.
+    overloaded_until_ms: u64,
+}
 
 pub(crate) struct Queued<W> {
     pub(in crate::protocol::node) origin: Origin,
@@ -87,8 +107,10 @@ pub(crate) struct Queue<W> {
     arrivals: u64,
     len: usize,
     bytes: usize,
-    /// Until when each class counts as overloaded, because one of its requests has waited in vain.
-    overloaded_until_ms: BTreeMap<Class, u64>,
+    backlogs: BTreeMap<Class, Backlog>,
+    rule: Rule,
+    request_timeout_ms: u64,
+    max_pending: usize,
     is_refusing: bool,
     /// When the node next looks for requests that may start or have waited too long.
     pub(crate) due_ms: Option<u64>,
@@ -103,13 +125,12 @@ struct Follower<W> {
 
 impl LineId {
     pub(in crate::protocol::node) fn new<W>(partition: PartitionId, queued: &Queued<W>) -> Self {
-        let is_write = queued.request.command.is_write();
+        let class = queued.class();
         Self {
             partition,
-            class: queued.class(),
-            is_write,
+            class,
             reader: match queued.origin {
-                Origin::Peer((node, ..)) if !is_write => Some(node),
+                Origin::Peer((node, ..)) if !class.is_write => Some(node),
                 _ => None,
             },
             is_follow_up: queued.is_follow_up(),
@@ -122,8 +143,12 @@ impl LineId {
 }
 
 impl<W> Queued<W> {
-    const fn class(&self) -> Class {
-        (self.request.level as u8, Size::of(self.bytes))
+    fn class(&self) -> Class {
+        Class {
+            level: self.request.level as u8,
+            is_write: self.request.command.is_write(),
+            magnitude: self.bytes.ilog2() / 2,
+        }
     }
 
     const fn is_follow_up(&self) -> bool {
@@ -151,7 +176,7 @@ impl<W> Queued<W> {
 
 impl<W> Queue<W> {
     /// Creates an empty queue. Clients choose the keys, so they must not know `hash_seed`.
-    pub(crate) const fn new(hash_seed: u64) -> Self {
+    pub(crate) fn new(config: &Config, hash_seed: u64) -> Self {
         Self {
             lines: BTreeMap::new(),
             keys: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
@@ -159,7 +184,13 @@ impl<W> Queue<W> {
             arrivals: 0,
             len: 0,
             bytes: 0,
-            overloaded_until_ms: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
+            rule: Rule {
+                span_ms: config.request_timeout_ms / BACKLOG_DIVISOR,
+                ..Rule::new(config)
+            },
+            request_timeout_ms: config.request_timeout_ms,
+            max_pending: config.max_pending,
             is_refusing: false,
             due_ms: None,
         }
@@ -180,10 +211,34 @@ impl<W> Queue<W> {
                 || self.keys.contains_key(queued.request.command.key()))
     }
 
-    /// Iterates over the lines, with the turn of the first request in each.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = (Turn, LineId)> {
-        let ids = self.lines.keys();
-        ids.filter_map(|id| Some((self.first_of(*id)?, *id)))
+    /// Returns the turns of all lines.
+    pub(crate) fn turns(&self) -> Turns {
+        let mut turns = Turns(BTreeMap::new());
+        for line in self.lines.keys() {
+            self.add_turn(*line, &mut turns);
+        }
+        turns
+    }
+
+    /// Takes the line whose turn it is. The class that has recently started the fewest bytes goes
+    /// first, so small requests get their share beside large ones.
+    pub(crate) fn next_line(&mut self, turns: &mut Turns, now_ms: u64) -> Option<LineId> {
+        loop {
+            let open = turns.0.iter_mut().filter(|(_, lines)| !lines.is_empty());
+            let (_, lines) = open.min_by_key(|(class, _)| {
+                let backlog = self.backlogs.entry(**class).or_default();
+                backlog.room.acknowledged(self.rule, now_ms)
+            })?;
+            let Reverse((turn, line)) = lines.pop()?;
+            if self.first_of(line) == Some(turn) {
+                return Some(line);
+            }
+        }
+    }
+
+    fn add_turn(&self, line: LineId, turns: &mut Turns) {
+        let turn = self.first_of(line).map(|turn| Reverse((turn, line)));
+        turns.0.entry(line.class).or_default().extend(turn);
     }
 
     pub(crate) fn pressure(&self, now_ms: u64) -> Pressure {
@@ -194,10 +249,7 @@ impl<W> Queue<W> {
                 .map(|(_, first)| first.waited_ms(now_ms))
                 .max()
                 .unwrap_or(0),
-            is_overloaded: self
-                .overloaded_until_ms
-                .values()
-                .any(|until_ms| now_ms < *until_ms),
+            is_overloaded: (self.backlogs.values()).any(|it| now_ms < it.overloaded_until_ms),
             is_refusing: self.is_refusing,
         }
     }
@@ -206,14 +258,13 @@ impl<W> Queue<W> {
     pub(crate) fn check_capacity(
         &mut self,
         queued: &Queued<W>,
-        config: &Config,
         now_ms: u64,
     ) -> Result<(), RequestError> {
         let waiting = self.bytes + queued.bytes;
-        let error = if self.len >= config.max_pending {
+        let error = if self.len >= self.max_pending {
             RequestError::Overloaded {
                 pending: self.len,
-                limit: config.max_pending,
+                limit: self.max_pending,
             }
         } else if self.len > 0 && waiting > MOST_BYTES {
             RequestError::TooMuchWaiting {
@@ -223,34 +274,53 @@ impl<W> Queue<W> {
         } else {
             return Ok(());
         };
-        self.note_overload(queued, config, now_ms);
+        self.note_overload(queued, now_ms);
         Err(error)
+    }
+
+    /// Fails a request that has waited too long in the driver's own queue, whose length is unknown.
+    pub(crate) fn check_arrival(
+        &mut self,
+        queued: &Queued<W>,
+        now_ms: u64,
+    ) -> Result<(), RequestError> {
+        self.check_wait(queued, now_ms, |_| true)
+    }
+
+    /// Fails a request of this queue that has waited too long.
+    fn check_queued(&mut self, queued: &Queued<W>, now_ms: u64) -> Result<(), RequestError> {
+        let rule = self.rule;
+        self.check_wait(queued, now_ms, |room| {
+            room.in_flight() > room.acknowledged(rule, now_ms)
+        })
     }
 
     /// Fails a request that has waited too long to start.
     ///
     /// A request may wait for two thirds of its timeout, which outlasts a burst or a stall. Once one
-    /// has waited in vain, the load exceeds the capacity. Each later request would then start just
-    /// too late, so the node refuses them early until it has refused none for half a timeout.
-    pub(crate) fn check_wait(
+    /// has waited in vain, the load may exceed the capacity, and each later request would start just
+    /// too late. The node then refuses the oldest while the backlog of their class `is_long`, until
+    /// it has refused none for half a timeout. Clients that await their calls leave a short backlog.
+    fn check_wait(
         &mut self,
         queued: &Queued<W>,
-        config: &Config,
         now_ms: u64,
+        is_long: impl FnOnce(&mut Room) -> bool,
     ) -> Result<(), RequestError> {
         let waited_ms = queued.waited_ms(now_ms);
         if waited_ms <= queued.timeout_ms / OVERLOADED_DIVISOR {
             return Ok(());
         }
-        let until_ms = self.overloaded_until_ms.get(&queued.class());
-        let is_overloaded =
-            until_ms.is_some_and(|ms| now_ms < *ms) && queued.patience == Patience::New;
+        let backlog = self.backlogs.entry(queued.class()).or_default();
+        let is_overloaded = now_ms < backlog.overloaded_until_ms
+            && queued.patience == Patience::New
+            && is_long(&mut backlog.room);
         if !is_overloaded && waited_ms <= queued.timeout_ms * 2 / 3 {
             return Ok(());
         }
         // A request with a short timeout of its own starts no overload.
-        if is_overloaded || waited_ms > config.request_timeout_ms / 2 {
-            self.note_overload(queued, config, now_ms);
+        if is_overloaded || waited_ms > self.request_timeout_ms / 2 {
+            self.note_overload(queued, now_ms);
         }
         Err(RequestError::Deadline {
             answered: 0,
@@ -267,6 +337,8 @@ impl<W> Queue<W> {
         self.arrivals += 1;
         self.len += 1;
         self.bytes += queued.bytes;
+        let backlog = self.backlogs.entry(line.class).or_default();
+        backlog.room.take(queued.bytes);
         let number = self.arrivals;
         match self.keys.entry(queued.request.command.key().clone()) {
             Entry::Occupied(followers) => followers.into_mut().push_back(Follower {
@@ -285,18 +357,20 @@ impl<W> Queue<W> {
     }
 
     /// Returns the turn of the first request in a line.
-    pub(crate) fn first_of(&self, line: LineId) -> Option<Turn> {
+    fn first_of(&self, line: LineId) -> Option<Turn> {
         let (number, first) = self.lines.get(&line)?.front()?;
         Some(first.turn(*number))
     }
 
-    /// Takes the first request of a line if `may_start` accepts it. Also returns the line that the
-    /// next request for its key has joined.
+    /// Takes the first request of a line if `may_start` accepts it, and gives the next ones their
+    /// `turns`. Returns the request with that verdict, or with its error if it has waited too long.
     pub(crate) fn pop_if<T>(
         &mut self,
         id: LineId,
+        turns: &mut Turns,
+        now_ms: u64,
         may_start: impl FnOnce(&Queued<W>) -> Option<T>,
-    ) -> Option<(Queued<W>, T, Option<LineId>)> {
+    ) -> Option<(Queued<W>, Result<T, RequestError>)> {
         let line = self.lines.get_mut(&id)?;
         let verdict = may_start(&line.front()?.1)?;
         let (_, queued) = line.pop_front()?;
@@ -304,25 +378,28 @@ impl<W> Queue<W> {
             self.lines.remove(&id);
         }
         let joined = self.advance(queued.request.command.key());
-        self.forget(&queued);
+        for line in joined.filter(|it| *it != id).into_iter().chain([id]) {
+            self.add_turn(line, turns);
+        }
         self.is_refusing = false;
-        Some((queued, verdict, joined))
+        let result = self.check_queued(&queued, now_ms);
+        self.forget(&queued, result.is_ok(), now_ms);
+        Some((queued, result.map(|()| verdict)))
     }
 
     /// Removes the requests that have waited too long, and returns their origins and errors.
     pub(in crate::protocol::node) fn take_late(
         &mut self,
-        config: &Config,
         now_ms: u64,
     ) -> Vec<(Origin, RequestError)> {
         let mut lines = std::mem::take(&mut self.lines);
         let mut keys = std::mem::take(&mut self.keys);
         let mut late = Vec::new();
         let mut keep = |number: u64, queued: &Queued<W>| {
-            let Err(error) = self.check_wait(queued, config, now_ms) else {
+            let Err(error) = self.check_queued(queued, now_ms) else {
                 return true;
             };
-            self.forget(queued);
+            self.forget(queued, false, now_ms);
             late.push((number, queued.origin, error));
             false
         };
@@ -369,13 +446,19 @@ impl<W> Queue<W> {
         Some(next.line)
     }
 
-    fn note_overload(&mut self, queued: &Queued<W>, config: &Config, now_ms: u64) {
+    fn note_overload(&mut self, queued: &Queued<W>, now_ms: u64) {
         self.is_refusing = true;
-        self.overloaded_until_ms
-            .insert(queued.class(), now_ms + config.request_timeout_ms / 2);
+        let backlog = self.backlogs.entry(queued.class()).or_default();
+        backlog.overloaded_until_ms = now_ms + self.request_timeout_ms / 2;
     }
 
-    fn forget(&mut self, queued: &Queued<W>) {
+    fn forget(&mut self, queued: &Queued<W>, has_started: bool, now_ms: u64) {
+        let room = &mut self.backlogs.entry(queued.class()).or_default().room;
+        if has_started {
+            room.acknowledge(queued.bytes, self.rule, now_ms);
+        } else {
+            room.free(queued.bytes);
+        }
         if let Origin::Client(id) = queued.origin {
             self.clients.remove(&id);
         }

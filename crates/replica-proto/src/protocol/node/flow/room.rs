@@ -47,6 +47,8 @@ pub(crate) struct Rule {
     pub(crate) least_bytes: usize,
     /// How far back the acknowledgements count. A full room takes about this long to empty.
     pub(crate) span_ms: u64,
+    /// The time after which a driver may drop a message that it has not sent yet.
+    pub(crate) expiry_ms: u64,
 }
 
 impl Rule {
@@ -55,6 +57,7 @@ impl Rule {
         Self {
             least_bytes: LEAST_BYTES,
             span_ms: config.request_timeout_ms.div_ceil(4),
+            expiry_ms: config.request_timeout_ms,
         }
     }
 
@@ -84,15 +87,21 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// Returns the number of bytes that may be in flight.
-    pub(crate) fn limit(&mut self, rule: Rule, now_ms: u64) -> usize {
+    /// Returns the bytes that were acknowledged during the last span.
+    pub(crate) fn acknowledged(&mut self, rule: Rule, now_ms: u64) -> usize {
         while let Some(&(at_ms, bytes)) = self.records.front()
             && at_ms + rule.span_ms < now_ms
         {
             self.acknowledged -= bytes;
             self.records.pop_front();
         }
-        self.acknowledged.clamp(rule.least_bytes, MOST_BYTES)
+        self.acknowledged
+    }
+
+    /// Returns the number of bytes that may be in flight.
+    pub(crate) fn limit(&mut self, rule: Rule, now_ms: u64) -> usize {
+        self.acknowledged(rule, now_ms)
+            .clamp(rule.least_bytes, MOST_BYTES)
     }
 
     /// Returns whether room is left after `planned` further bytes. A message of any size then fits.

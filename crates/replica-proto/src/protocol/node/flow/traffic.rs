@@ -26,30 +26,45 @@ pub(super) enum Traffic {
 /// A small reply needs none, because the room of its request bounds it. Neither do the messages of
 /// anti-entropy, which their receiver paces, nor those about the layout.
 pub(super) fn of<P: Policy>(message: &MessageOf<P>) -> Option<(Traffic, usize)> {
-    let traffic = match message {
-        NodeMessage::Partition { envelope, .. } | NodeMessage::Replication { envelope, .. } => {
-            of_replication(&envelope.message)?
-        }
-        NodeMessage::Forward { .. }
-        | NodeMessage::Answer {
-            result:
-                Ok(
-                    Outcome::Read { .. }
-                    | Outcome::Executed {
-                        mode: Mode::Read, ..
-                    },
-                ),
-            ..
-        } => Traffic::Awaited,
-        _ => return None,
-    };
+    let traffic = message.traffic()?;
     let bytes = caught::<P, _>(|| bytes_of::<P>(message));
     Some((traffic, bytes.unwrap_or(HEADER_BYTES)))
 }
 
+impl<C, W> NodeMessage<C, W> {
+    /// Returns whether a driver should drop this message once it has waited for
+    /// [`request_timeout_ms`](crate::api::Config::request_timeout_ms) to be sent.
+    ///
+    /// Its request has then ended, and the receiver can fetch any write that it carries. When a link
+    /// narrows, new requests would otherwise wait behind all such messages.
+    pub const fn expires(&self) -> bool {
+        self.traffic().is_some()
+    }
+
+    const fn traffic(&self) -> Option<Traffic> {
+        match self {
+            Self::Partition { envelope, .. } | Self::Replication { envelope, .. } => {
+                of_replication(&envelope.message)
+            }
+            Self::Forward { .. }
+            | Self::Answer {
+                result:
+                    Ok(
+                        Outcome::Read { .. }
+                        | Outcome::Executed {
+                            mode: Mode::Read, ..
+                        },
+                    ),
+                ..
+            } => Some(Traffic::Awaited),
+            _ => None,
+        }
+    }
+}
+
 const fn of_replication<C>(message: &Message<C>) -> Option<Traffic> {
     match message {
-        Message::Repair { .. } => Some(Traffic::Push),
+        Message::Repair { .. } | Message::Repairs { .. } => Some(Traffic::Push),
         Message::Write { .. }
         | Message::Writes { .. }
         | Message::Delta { .. }

@@ -89,7 +89,7 @@ impl<P: Policy> Pending<P> {
     ) -> bool {
         let replica = self.owners[self.asked];
         let next = self.owners[self.next(replicas, config, now_ms)];
-        if self.is_cut || delivery == Delivery::Stalled || replicas.is_avoided(replica) {
+        if self.is_cut || delivery == Delivery::Lagging || replicas.is_avoided(replica) {
             false
         } else if self.forwarded.command.is_write() {
             // Only a sloppy write can complete elsewhere without a reply from this replica.
@@ -137,9 +137,7 @@ impl<P: Policy> Pending<P> {
     pub(super) fn send(&self, number: u64, boot_id: u64, now: Now) -> Next<P> {
         let mut request = self.forwarded.clone();
         let left_ms = self.deadline_ms.saturating_sub(now.elapsed_ms);
-        // A sloppy read returns what it has at its deadline. Each way may take as long as the read.
-        let share = if is_sloppy_read(&request) { 3 } else { 1 };
-        request.timeout_ms = Some(left_ms.div_ceil(share));
+        request.timeout_ms = Some(left_ms);
         Next::Send {
             to: self.owners[self.asked],
             message: NodeMessage::Forward {
@@ -150,8 +148,4 @@ impl<P: Policy> Pending<P> {
             },
         }
     }
-}
-
-pub(super) fn is_sloppy_read<W>(request: &Request<W>) -> bool {
-    request.level == Level::Sloppy && !request.command.is_write()
 }

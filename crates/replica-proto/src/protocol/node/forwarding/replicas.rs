@@ -45,9 +45,6 @@ pub(super) struct Stay {
     pub(super) share: Option<Charge>,
     pub(super) number: u64,
     pub(super) since_ms: u64,
-    /// Whether the stay's duration shows the replica's speed. A sloppy read waits for the slowest
-    /// replica, whichever coordinates it.
-    pub(super) is_measured: bool,
 }
 
 impl Replicas {
@@ -168,10 +165,8 @@ impl Replicas {
             share.window = share.window.of(ALL_REPLICAS);
             self.windows.take(share, stay.since_ms);
         }
-        if stay.is_measured {
-            self.asked
-                .insert((stay.charge.window.node, stay.since_ms, stay.number));
-        }
+        self.asked
+            .insert((stay.charge.window.node, stay.since_ms, stay.number));
     }
 
     /// Ends a stay with a reply, a timeout or a move to another replica.
@@ -180,9 +175,6 @@ impl Replicas {
         self.windows.free(stay.charge, is_success, config, now_ms);
         if let Some(share) = stay.share {
             self.windows.free(share, is_success, config, now_ms);
-        }
-        if !stay.is_measured {
-            return;
         }
         self.asked
             .remove(&(window.node, stay.since_ms, stay.number));
