@@ -71,10 +71,12 @@ mod switch;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-use crate::api::{Lww, NodeId, Outcome, Policy, Request, RequestError, RequestId, StoredCell};
+use crate::api::{
+    ClockKind, Lww, NodeId, Outcome, Policy, Request, RequestError, RequestId, StoredCell,
+};
 use crate::protocol::Now;
 use crate::protocol::clock::Clock;
-use crate::protocol::message::{Envelope, Message};
+use crate::protocol::message::{Envelope, HintMessage, Message};
 use crate::storage::{StorageError, WriteBatch};
 
 use anti_entropy::AntiEntropy;
@@ -330,6 +332,17 @@ impl<P: Policy> Partition<P> {
             return;
         }
         let is_known = self.cx.is_gossip() || self.cx.members.role_of(from).is_some();
+        if let Message::Read { read, .. } = envelope.message
+            && is_known
+            && self.cx.config.clock == ClockKind::Caller
+            && matches!(
+                self.state(),
+                State::Recovering | State::Returning | State::StorageFailed
+            )
+        {
+            let reply = HintMessage::NotServing { read };
+            self.cx.send(from, Message::Hint(reply));
+        }
         if self.lifecycle.has_failed() || !is_known {
             return;
         }
@@ -371,14 +384,18 @@ impl<P: Policy> Partition<P> {
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         let cx = &mut self.cx;
         cx.now = now;
-        if !cx.members.set_reachable(&cx.config, node, reachable) {
+        let is_changed_peer = cx.members.set_reachable(&cx.config, node, reachable);
+        // Sloppy requests also wait for nodes that are not replicas.
+        let is_awaited = is_changed_peer || cx.config.clock == ClockKind::Caller;
+        if is_awaited && !reachable && self.lifecycle.state() != State::Entering {
+            self.coordinator.abort_unreachable(cx);
+        }
+        if !is_changed_peer {
             return;
         }
         cx.fetcher.note_connection(node);
         if reachable {
             self.greet(node);
-        } else if self.lifecycle.state() != State::Entering {
-            self.coordinator.abort_unreachable(cx);
         }
         self.replace_source();
         self.check_reconciled();

@@ -5,7 +5,7 @@ mod handoffs;
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use crdt::causal::{CausalContext, DotStore as _};
+use crdt::causal::{CausalContext, DotStore as _, live_digest};
 use crdt::store::Listing;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -115,6 +115,7 @@ impl<P: Policy> StandIn<P> {
                 let listing = self.hints.get(&key).map(|hint| Arc::clone(&hint.listing));
                 self.send(from, &key, HintMessage::ReadAnswer { read, listing });
             }
+            HintMessage::Wanted { key } => self.hand_off(from, &key, now),
             HintMessage::HandedOff { key, number } => self.note_handed_off(from, &key, number, now),
             _ => {}
         }
@@ -214,19 +215,32 @@ impl<P: Policy> StandIn<P> {
         }
     }
 
-    /// Sends `replica` as many hints as its window has room for.
+    /// Offers `replica` as many hints as its window has room for.
     fn offer(&mut self, replica: NodeId, now: Now) {
         let Some(handoffs) = self.owed.get_mut(&replica) else {
             return;
         };
         let size_of = |key: &Bytes| self.hints.get(key).map_or(0, |hint| hint.bytes);
         for key in handoffs.take_due(size_of, self.interval_ms, now.elapsed_ms) {
-            self.hand_off(replica, &key);
+            if let Some(hint) = self.hints.get(&key)
+                && let Listing::Key(write) = &*hint.listing
+            {
+                let offer = HintMessage::Offer {
+                    key: key.clone(),
+                    number: hint.number,
+                    time: P::time_of(write.cell()).unwrap_or_default(),
+                    digest: live_digest(write.cell()),
+                };
+                self.send(replica, &key, offer);
+            }
         }
     }
 
-    fn hand_off(&mut self, to: NodeId, key: &Bytes) {
-        if let Some(hint) = self.hints.get(key) {
+    fn hand_off(&mut self, to: NodeId, key: &Bytes, now: Now) {
+        if let Some(hint) = self.hints.get(key)
+            && let Some(handoffs) = self.owed.get_mut(&to).filter(|it| it.contains(key))
+        {
+            handoffs.note_progress(now.elapsed_ms);
             let message = HintMessage::HandOff {
                 number: hint.number,
                 listing: Arc::clone(&hint.listing),

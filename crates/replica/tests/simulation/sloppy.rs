@@ -49,6 +49,15 @@ impl World {
         }
     }
 
+    /// Tells all other nodes that these are unreachable.
+    fn report_unreachable(&mut self, nodes: &[NodeId]) {
+        for node in nodes {
+            for other in self.sim.node_ids().filter(|other| !nodes.contains(other)) {
+                self.sim.hint(other, *node, false);
+            }
+        }
+    }
+
     fn ask(&mut self, node: NodeId, request: Request) -> Result<Outcome, RequestError> {
         let ticket = self.sim.ask(node, request);
         self.sim.wait(ticket)
@@ -89,9 +98,27 @@ fn silent_replicas_are_replaced_through_any_node() {
     w.ask(w.others[0], put("v", 1, Level::Sloppy))
         .expect("acknowledged");
     assert!(w.hints() > 0);
+    w.report_unreachable(&[w.a, w.b]);
     assert_eq!(w.get(w.c), Some("v".into()));
     assert_eq!(w.get(w.others[1]), Some("v".into()));
     w.ends_with(Some("v"));
+}
+
+/// B3.
+#[test]
+fn read_fails_instead_of_missing_a_write_at_two_silent_replicas() {
+    let mut w = World::new();
+    w.isolate(&[w.c]);
+    w.ask(w.a, put("v", 1, Level::Sloppy))
+        .expect("acknowledged");
+    w.isolate(&[w.a, w.b]);
+    let read = w.ask(w.c, Request::new(Command::get(KEY), Level::Sloppy));
+    assert!(
+        matches!(read, Err(RequestError::Deadline { .. })),
+        "{read:?}"
+    );
+    w.isolate(&[w.a]);
+    assert_eq!(w.get(w.c), Some("v".into()));
 }
 
 #[test]
@@ -160,6 +187,7 @@ fn stand_in_without_a_hint_does_not_hide_the_value_of_a_replica() {
     let mut w = World::new();
     w.ask(w.a, put("v", 1, Level::All)).expect("acknowledged");
     w.isolate(&[w.b, w.c]);
+    w.report_unreachable(&[w.b, w.c]);
     assert_eq!(w.get(w.a), Some("v".into()));
 }
 

@@ -1,6 +1,7 @@
 //! The messages of sloppy quorums.
 
 use bytes::Bytes;
+use crdt::Timestamp;
 use crdt::causal::{Cell, Dot};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -36,8 +37,8 @@ pub enum HintMessage<C = StoredCell> {
         /// The delta of the key.
         listing: Arc<StoreListing<C>>,
     },
-    /// The reply to [`HandOff`](Self::HandOff): the replica no longer needs the write that the
-    /// stand-in has kept for it (the *hint*).
+    /// The reply to [`HandOff`](Self::HandOff) or [`Offer`](Self::Offer): the replica no longer
+    /// needs the write that the stand-in has kept for it (the *hint*).
     HandedOff {
         /// The key of the hint.
         key: Bytes,
@@ -58,6 +59,35 @@ pub enum HintMessage<C = StoredCell> {
         /// The write that the stand-in keeps for the key. `None` means only that the stand-in has
         /// nothing to add, not that the key is absent.
         listing: Option<Arc<StoreListing<C>>>,
+    },
+    /// A replica's reply to a [query](super::Message::Read) while it recovers or rejoins, or after
+    /// its storage has failed. A sloppy read does without that replica, as if it were unreachable.
+    NotServing {
+        /// The number from the query.
+        read: u64,
+    },
+    /// A replica's reply to a write while it counts in no quorum. A sloppy write that needs
+    /// that replica then asks a stand-in at once.
+    NotCounted {
+        /// The dot of the write.
+        dot: Dot,
+    },
+    /// A stand-in names a write that it keeps. A replica that has it, or a later one, replies
+    /// [`HandedOff`](Self::HandedOff) without receiving the value.
+    Offer {
+        /// The key of the write.
+        key: Bytes,
+        /// The number of the hint, as in [`HandOff`](Self::HandOff).
+        number: u64,
+        /// The timestamp of the write.
+        time: Timestamp,
+        /// The digest of the write's event.
+        digest: u128,
+    },
+    /// The reply to [`Offer`](Self::Offer) of a replica that needs a [`HandOff`](Self::HandOff).
+    Wanted {
+        /// The key from [`Offer`](Self::Offer).
+        key: Bytes,
     },
 }
 

@@ -138,7 +138,9 @@ impl<P: Policy> Node<P> {
 /// Returns whether the stand-in handles `envelope` although the node runs its partition.
 pub const fn is_for_stand_in<C>(envelope: &Envelope<C>, is_owner: bool) -> bool {
     match &envelope.message {
-        Message::Hint(HintMessage::HandedOff { .. } | HintMessage::Read { .. }) => true,
+        Message::Hint(
+            HintMessage::HandedOff { .. } | HintMessage::Wanted { .. } | HintMessage::Read { .. },
+        ) => true,
         Message::Hint(_) => !is_owner,
         _ => false,
     }

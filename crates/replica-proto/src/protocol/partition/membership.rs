@@ -123,6 +123,12 @@ impl Membership {
     ///
     /// Only a store whose clients supply the timestamps has any.
     pub(super) fn stand_ins(&self, config: &Config) -> impl Iterator<Item = NodeId> + use<'_> {
+        let all = self.non_replicas(config);
+        all.filter(|node| !self.unreachable_stand_ins.contains(node))
+    }
+
+    /// Returns the [stand-ins](Self::stand_ins), including the unreachable ones.
+    pub(super) fn non_replicas(&self, config: &Config) -> impl Iterator<Item = NodeId> + use<'_> {
         let nodes = match self.cluster.len() {
             0 => config.nodes,
             members => members as u32,
@@ -140,7 +146,7 @@ impl Membership {
                 .unwrap_or(NodeId(1 + i))
         };
         let all = candidates.map(move |i| nth((first + i) % nodes));
-        all.filter(|node| !self.is_replica(*node) && !self.unreachable_stand_ins.contains(node))
+        all.filter(|node| !self.is_replica(*node))
     }
 
     /// Returns whether `node` may hold hints for this partition. After a layout change, a replica

@@ -11,7 +11,7 @@ use crdt::store::Listing;
 use super::limits::replicas_needed;
 use super::sessions;
 use super::sloppy;
-use super::state::{Coordinator, Hedge, Jobs, PendingRead, PendingReads, Purpose};
+use super::state::{Coordinator, Hedge, Jobs, PendingRead, PendingReads, Purpose, SloppyRead};
 use super::verdicts::confirms;
 use super::write::judge_write;
 use crate::api::{Level, NodeId, Policy, RequestError};
@@ -21,13 +21,13 @@ use crate::protocol::partition::context::Context;
 /// The reads whose timers have fired.
 #[derive(Default)]
 struct DueReads<C> {
-    sloppy: Vec<u64>,
     /// The rounds whose ballots a replica has refused.
     refused: Vec<u64>,
     expired: Vec<u64>,
     /// The queries and the write-backs to retransmit, each with the time when it was first sent.
     queries: Vec<(u64, NodeId, Message<C>)>,
     write_backs: Vec<(u64, u64)>,
+    hint_queries: Vec<(NodeId, Message<C>)>,
 }
 
 impl<P: Policy> Coordinator<P> {
@@ -59,10 +59,6 @@ impl<P: Policy> Coordinator<P> {
 
     fn expire_reads(&mut self, cx: &mut Context<P>) {
         let due = self.reads.run_timers(cx);
-        for read in due.sloppy {
-            self.reads.relax(cx, read);
-            self.finish_read(cx, read);
-        }
         for read in due.refused {
             self.restart_round(cx, read);
         }
@@ -71,6 +67,9 @@ impl<P: Policy> Coordinator<P> {
         }
         for (sent_ms, peer, query) in due.queries {
             cx.retransmit(sent_ms, |cx| cx.send(peer, query));
+        }
+        for (node, query) in due.hint_queries {
+            cx.send(node, query);
         }
         for (sent_ms, read) in due.write_backs {
             cx.retransmit(sent_ms, |cx| self.send_write_back(cx, read));
@@ -117,7 +116,9 @@ impl<P: Policy> Coordinator<P> {
             Level::Sloppy => request.needed > reachable + stand_ins,
             _ => request.needed > reachable,
         });
-        self.redirect_sloppy_reads(cx);
+        for read in self.reads.select(PendingRead::is_sloppy) {
+            self.redirect_sloppy_read(cx, read);
+        }
         let reads = self.reads.select(|r| r.needed > reachable);
         self.abort_reads(cx, &reads);
     }
@@ -264,8 +265,6 @@ impl<P: Policy> PendingReads<P> {
     fn run_timers(&mut self, cx: &mut Context<P>) -> DueReads<P::Cell> {
         let mut due = DueReads::default();
         let mut due_ms = None;
-        due.sloppy =
-            self.select(|read| read.is_sloppy() && cx.now.elapsed_ms >= read.timer.next_ms());
         for (read, pending) in self.iter_mut() {
             if pending.timer.has_expired(cx.now) {
                 due.expired.push(read);
@@ -298,6 +297,9 @@ impl<P: Policy> PendingReads<P> {
                     let peers = cx.peers().all().filter(is_queried);
                     due.queries
                         .extend(peers.map(|peer| (sent_ms, peer, pending.query(read))));
+                    // The stand-ins' replies can make up for a late replica.
+                    let queries = pending.queries_to_stand_ins(cx, read).into_iter();
+                    due.hint_queries.extend(queries);
                 }
                 _ => {}
             }
@@ -314,6 +316,7 @@ impl<P: Policy> PendingReads<P> {
         };
         pending.replies.clear();
         pending.refusals.clear();
+        pending.sloppy = SloppyRead::default();
         pending.hedge = None;
         let config = &cx.config;
         let round = pending.purpose.as_ref().filter(|it| it.is_round());
@@ -333,6 +336,7 @@ impl<P: Policy> PendingReads<P> {
             }
             Some(Purpose::Ballot(..)) => writers,
             Some(Purpose::Write(_)) if level != Level::One => config.read_quorum as usize,
+            _ if level == Level::Sloppy => 1,
             _ => replicas_needed(config, level, config.read_quorum),
         };
         is_confirmed
@@ -349,19 +353,23 @@ impl<P: Policy> PendingRead<P> {
         if let Some(Purpose::Retry(retry)) = &self.purpose {
             return retry.failure(cx.config.replication_factor);
         }
-        let answered = self.answered();
+        let answered = self.answered() + self.sloppy.stand_ins.len();
+        let needed = match self.missing_sloppy_replies(cx) {
+            0 => self.needed,
+            missing => answered + missing,
+        };
         let known = cx.local.replica().events_of_key(&self.key);
         let missing = self.floor.context.difference(&known);
         let lost = sessions::check_nothing_lost(cx, &self.floor);
         match (lost, missing.ranges().next()) {
             (Err(lost), _) => lost,
-            (Ok(()), Some(first)) if answered >= self.needed => RequestError::SessionUnmet {
+            (Ok(()), Some(first)) if answered >= needed => RequestError::SessionUnmet {
                 partition: cx.config.partition,
                 missing: missing.event_count(),
                 first: Dot::new(first.replica, first.first).to_string(),
                 answered,
             },
-            _ => too_few(answered, self.needed),
+            _ => too_few(answered, needed),
         }
     }
 }

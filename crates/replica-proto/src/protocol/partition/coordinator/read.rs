@@ -87,7 +87,8 @@ impl<P: Policy> Coordinator<P> {
             return cx.reply(request, Err(error));
         }
         let needed = match level {
-            Level::Sloppy => cx.reachable_replicas(),
+            // `missing_sloppy_replies` has the rule for the other nodes.
+            Level::Sloppy => 1,
             _ => replicas_needed(&cx.config, level, cx.config.read_quorum),
         };
         let met = Met::asked(level, &floor);
@@ -162,9 +163,7 @@ impl<P: Policy> PendingReads<P> {
         for peer in cx.peers().all().filter(is_first) {
             cx.send(peer, query.clone());
         }
-        if met.level == Level::Sloppy && needed < cx.config.replication_factor as usize {
-            self.query_stand_ins(cx, read);
-        }
+        self.query_stand_ins_if_needed(cx, read);
         Some(read)
     }
 }
@@ -347,7 +346,12 @@ impl<P: Policy> PendingReads<P> {
             retry.note(from, answer, is_current);
         }
         // Only the reply that completes the quorum is a sample. Any longer wait has another cause.
-        if is_first && pending.merged() == pending.needed {
+        let awaited = if pending.is_sloppy() {
+            cx.reachable_replicas()
+        } else {
+            pending.needed
+        };
+        if is_first && pending.merged() == awaited {
             pending.timer.record_completion(cx);
             if is_hedging && pending.hedge.is_none() && pending.may_hedge(cx) {
                 self.hedging.fastest = pending.replies.keys().copied().collect();
@@ -390,7 +394,7 @@ impl<P: Policy> PendingRead<P> {
     /// here.
     fn has_enough_replies(&self, cx: &Context<P>) -> bool {
         self.merged() >= self.needed
-            && !self.sloppy.is_waiting()
+            && self.missing_sloppy_replies(cx) == 0
             && (self.is_completed() || sessions::is_satisfied(cx, &self.key, &self.floor))
     }
 }

@@ -144,7 +144,7 @@ fn original<C>(attempt: &Attempt<C>) -> Option<Update<C>> {
 }
 
 /// Returns the current state of `key`, which includes the event `dot`.
-fn whole_value<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> Update<P::Cell> {
+pub(super) fn whole_value<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> Update<P::Cell> {
     let replica = cx.local.replica();
     // Another writer's event may be known only for this key, or may be lost.
     let written = (dot.replica == replica.id()).then(|| replica.list_written(key.clone(), dot));

@@ -7,23 +7,41 @@
 use bytes::Bytes;
 use crdt::causal::Dot;
 use crdt::store::Listing;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::resending::whole_value;
 use super::sending::broadcast;
-use super::state::{Attempt, Coordinator, NewWrite, PendingReads, Timer, Writes};
+use super::state::{Attempt, Coordinator, NewWrite, PendingRead, PendingReads, Timer, Writes};
 use crate::api::{ClockKind, Level, NodeId, Policy};
 use crate::protocol::HintMessage;
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::context::Context;
+use crate::protocol::partition::membership::Role;
 use crate::protocol::resending::Delivery;
 
-/// After this many retransmissions, a sloppy read returns what it has.
-const MAX_RESENDS: u8 = 3;
-
 impl<P: Policy> Coordinator<P> {
-    /// Handles a message from a stand-in. The node must be serving.
+    /// Handles a message from a stand-in, or from a replica that does not serve. This node must be
+    /// serving.
     pub(crate) fn handle_hint(
+        &mut self,
+        cx: &mut Context<P>,
+        from: NodeId,
+        message: HintMessage<P::Cell>,
+    ) {
+        match message {
+            HintMessage::NotServing { read } => {
+                if let Some(pending) = self.reads.get_mut(read)
+                    && pending.sloppy.not_serving.insert(from)
+                {
+                    self.redirect_sloppy_read(cx, read);
+                }
+            }
+            HintMessage::NotCounted { dot } => self.writes.replace_uncounted(cx, dot),
+            _ => self.handle_stand_in(cx, from, message),
+        }
+    }
+
+    fn handle_stand_in(
         &mut self,
         cx: &mut Context<P>,
         from: NodeId,
@@ -39,6 +57,19 @@ impl<P: Policy> Coordinator<P> {
                     self.reply_completed(cx, completed);
                 }
             }
+            HintMessage::Offer {
+                key,
+                number,
+                time,
+                digest,
+            } => {
+                if cx.local.time_of(&key) > time || cx.local.live_digest(&key) == digest {
+                    cx.send(from, Message::Hint(HintMessage::HandedOff { key, number }));
+                } else if !cx.fetcher.is_fetching_parts() && !cx.fetcher.is_transferring() {
+                    // A replica that is catching up will probably fetch the write anyway.
+                    cx.send(from, Message::Hint(HintMessage::Wanted { key }));
+                }
+            }
             HintMessage::HandOff { number, listing } => {
                 if let Some(key) = self.writes.apply_hint(cx, &listing) {
                     cx.send(from, Message::Hint(HintMessage::HandedOff { key, number }));
@@ -48,8 +79,8 @@ impl<P: Policy> Coordinator<P> {
                 if let Some(listing) = listing {
                     self.writes.apply_hint(cx, &listing);
                 }
-                let pending = self.reads.get_mut(read);
-                if pending.is_some_and(|pending| pending.sloppy.note_reply(from)) {
+                if let Some(pending) = self.reads.get_mut(read) {
+                    pending.sloppy.stand_ins.insert(from);
                     self.finish_read(cx, read);
                 }
             }
@@ -57,20 +88,30 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
-    /// Makes the sloppy reads wait for stand-ins instead of replicas that have become unreachable.
-    pub(super) fn redirect_sloppy_reads(&mut self, cx: &mut Context<P>) {
-        let reachable = cx.reachable_replicas();
-        for read in self.reads.select(|r| r.is_sloppy() && r.needed > reachable) {
-            if let Some(pending) = self.reads.get_mut(read) {
-                pending.needed = reachable;
-            }
-            self.reads.query_stand_ins(cx, read);
+    /// Lets a sloppy read do without the nodes that cannot reply. It completes, or asks the
+    /// stand-ins.
+    pub(super) fn redirect_sloppy_read(&mut self, cx: &mut Context<P>, read: u64) {
+        if self.reads.get(read).is_some_and(PendingRead::is_sloppy) {
             self.finish_read(cx, read);
+            self.reads.query_stand_ins_if_needed(cx, read);
         }
     }
 }
 
 impl<P: Policy> Writes<P> {
+    /// Asks a stand-in to keep the write `dot` if it needs a replica that does not count yet.
+    fn replace_uncounted(&mut self, cx: &mut Context<P>, dot: Dot) {
+        let Some((key, _)) = self.pending.attempt_mut(dot) else {
+            return;
+        };
+        let mut requests = self.pending.requests(&key);
+        if let Some(write) = requests.find(|it| it.met.level == Level::Sloppy) {
+            let missing = (write.needed + 1).saturating_sub(prompt_replicas(cx));
+            let update = whole_value(cx, &key, dot);
+            send_hints(cx, dot, &update.listing, missing);
+        }
+    }
+
     /// Applies a hinted write and returns its key, unless it is not a write to this partition.
     fn apply_hint(
         &mut self,
@@ -96,39 +137,65 @@ impl<P: Policy> Writes<P> {
 }
 
 impl<P: Policy> PendingReads<P> {
-    /// Asks the stand-ins for their hints, and makes the read wait for their replies.
-    pub(super) fn query_stand_ins(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.get_mut(read) else {
-            return;
-        };
-        let nodes: BTreeSet<NodeId> = cx.members.stand_ins(&cx.config).collect();
-        for node in &nodes {
-            let key = pending.key.clone();
-            cx.send(*node, Message::Hint(HintMessage::Read { read, key }));
+    /// Asks the stand-ins for their hints if `read` is sloppy and a replica cannot reply.
+    pub(super) fn query_stand_ins_if_needed(&self, cx: &mut Context<P>, read: u64) {
+        if let Some(pending) = self.get(read)
+            && pending.is_sloppy()
+            && (prompt_replicas(cx) < cx.config.replication_factor as usize
+                || !pending.sloppy.not_serving.is_empty())
+        {
+            for (node, query) in pending.queries_to_stand_ins(cx, read) {
+                cx.send(node, query);
+            }
         }
-        pending.sloppy.stand_ins = Some(nodes);
+    }
+}
+
+impl<P: Policy> PendingRead<P> {
+    /// Returns a query for each stand-in that has not replied, if this is a sloppy read.
+    pub(super) fn queries_to_stand_ins(
+        &self,
+        cx: &Context<P>,
+        read: u64,
+    ) -> Vec<(NodeId, Message<P::Cell>)> {
+        if !self.is_sloppy() {
+            return Vec::new();
+        }
+        let key = self.key.clone();
+        let query = Message::Hint(HintMessage::Read { read, key });
+        let nodes = cx.members.stand_ins(&cx.config);
+        let silent = nodes.filter(|node| !self.sloppy.stand_ins.contains(node));
+        silent.map(|node| (node, query.clone())).collect()
     }
 
-    /// Makes a sloppy read wait for fewer nodes, because some have not replied in time.
+    /// Returns how many more replies a sloppy read needs at least.
     ///
-    /// The first timeout asks the stand-ins, as a replica may be down. Later timeouts settle for a
-    /// read quorum, and finally for the replies that have arrived.
-    pub(super) fn relax(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.get_mut(read) else {
-            return;
-        };
-        let is_last_chance = pending.timer.has_expired(cx.now);
-        pending.sloppy.resends = pending.sloppy.resends.saturating_add(1);
-        pending.needed = if is_last_chance || pending.sloppy.resends >= MAX_RESENDS {
-            1
-        } else {
-            pending.needed.min(cx.config.read_quorum as usize)
-        };
-        match &mut pending.sloppy.stand_ins {
-            Some(silent) => silent.clear(),
-            None if !is_last_chance => self.query_stand_ins(cx, read),
-            None => {}
+    /// A confirmed write is on `W` nodes, of which its coordinator is a replica. The read has
+    /// therefore seen it once all replicas have replied, or all nodes but `W - 1`. It also does
+    /// without the nodes that are unreachable, but never without those that are merely slow.
+    pub(super) fn missing_sloppy_replies(&self, cx: &Context<P>) -> usize {
+        if !self.is_sloppy() {
+            return 0;
         }
+        let is_silent = |node: &NodeId| !self.replies.contains_key(node);
+        let replicas = cx.peers().all().filter(is_silent).count();
+        if replicas == 0 {
+            return 0;
+        }
+        let is_silent_stand_in = |node: &NodeId| !self.sloppy.stand_ins.contains(node);
+        let others = cx
+            .members
+            .non_replicas(&cx.config)
+            .filter(is_silent_stand_in);
+        let stand_ins = cx.members.stand_ins(&cx.config).filter(is_silent_stand_in);
+        let serves = |node: &NodeId| !self.sloppy.not_serving.contains(node);
+        let serving = cx.peers().reachable().filter(serves);
+        let reachable = serving.filter(is_silent).chain(stand_ins);
+        // A leaver has added itself to the write quorum.
+        let is_leaver = cx.members.has_role(Role::Leaver);
+        let spared = cx.config.write_quorum as usize - usize::from(is_leaver) - 1;
+        let of_all = (replicas + others.count()).saturating_sub(spared);
+        replicas.min(of_all).min(reachable.count())
     }
 }
 
@@ -140,7 +207,22 @@ pub(super) fn stand_ins_for<P: Policy>(cx: &Context<P>, level: Level) -> usize {
     }
 }
 
-/// Asks stand-ins to keep a new write that needs more replicas than are reachable.
+/// Tells the coordinator of the write `dot` that this replica will not acknowledge it, if the store
+/// has stand-ins.
+pub(super) fn report_not_counted<P: Policy>(cx: &mut Context<P>, to: NodeId, dot: Dot) {
+    if cx.config.clock == ClockKind::Caller {
+        cx.send(to, Message::Hint(HintMessage::NotCounted { dot }));
+    }
+}
+
+/// Returns the number of replicas that are reachable and do not lag, including this node.
+fn prompt_replicas<P: Policy>(cx: &Context<P>) -> usize {
+    let is_prompt =
+        |peer: &NodeId| cx.unacknowledged.delivery(*peer, cx.now.elapsed_ms) != Delivery::Lagging;
+    cx.peers().reachable().filter(is_prompt).count() + 1
+}
+
+/// Asks stand-ins to keep a new sloppy write that needs more replicas than can reply promptly.
 pub(super) fn replace_unreachable<P: Policy>(
     cx: &mut Context<P>,
     level: Level,
@@ -148,8 +230,9 @@ pub(super) fn replace_unreachable<P: Policy>(
     dot: Dot,
     listing: &Arc<StoreListing<P::Cell>>,
 ) {
-    let missing = needed.saturating_sub(cx.reachable_replicas());
-    send_hints(cx, dot, listing, missing.min(stand_ins_for(cx, level)));
+    if level == Level::Sloppy {
+        send_hints(cx, dot, listing, needed.saturating_sub(prompt_replicas(cx)));
+    }
 }
 
 /// Asks up to `count` stand-ins to keep a write.
@@ -172,8 +255,8 @@ fn send_hints<P: Policy>(
 
 /// Asks stand-ins to keep a write from `sent_ms`, in place of the replicas that are silent.
 ///
-/// A replica that is still receiving the write is not silent. Further stand-ins are asked as the
-/// write gets older, because the first ones may be silent too.
+/// A replica that is still receiving the write is not silent, unless it lags. Further stand-ins
+/// are asked as the write gets older, because the first ones may be silent too.
 pub(super) fn resend_hints<P: Policy>(
     cx: &mut Context<P>,
     attempt: &Attempt<P::Cell>,

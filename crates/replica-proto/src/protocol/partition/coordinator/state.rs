@@ -21,7 +21,7 @@ pub(super) use attempt::{Attempt, EventStatus, Issued, Objection};
 pub(super) use hedging::Hedge;
 pub(super) use jobs::{Executed, Jobs, Round};
 pub(super) use operations::{Operations, Record};
-pub(super) use pending_reads::{PendingRead, PendingReads, Purpose};
+pub(super) use pending_reads::{PendingRead, PendingReads, Purpose, SloppyRead};
 pub(super) use pending_writes::{Completed, PendingWrites};
 pub(super) use requests::{Job, NewWrite, PendingWrite, Reader};
 pub(super) use retry::{Resolution, Retry, has_arrived};

@@ -122,9 +122,11 @@ impl<P: Policy> Partition<P> {
             let remembered = &mut self.coordinator.writes.operations;
             remembered.record_event(&self.cx, *id, *event);
         }
-        // A replica that does not serve yet counts in no quorum, so it does not reply.
+        // A replica that does not serve yet counts in no quorum.
+        if !self.lifecycle.is_ready() {
+            return sloppy::report_not_counted(&mut self.cx, from, dot);
+        }
         if let (Listing::Key(listing), Some(verdict)) = (listing, verdict)
-            && self.lifecycle.is_ready()
             && let Some(reply) = judge_write(&mut self.cx, from, dot, listing, verdict)
         {
             let jobs = &mut self.coordinator.jobs;

@@ -62,23 +62,12 @@ pub(crate) struct PendingRead<P: Policy> {
     pub(crate) timer: Timer,
 }
 
-/// What a sloppy read waits for besides replicas.
+/// The replies to a sloppy read that carry no replica's state.
 #[derive(Debug, Default)]
 pub(crate) struct SloppyRead {
-    /// The stand-ins that have yet to reply; `None` until they have been asked.
-    pub(crate) stand_ins: Option<BTreeSet<NodeId>>,
-    pub(crate) resends: u8,
-}
-
-impl SloppyRead {
-    /// Records a stand-in's reply, and returns whether the read was waiting for it.
-    pub(crate) fn note_reply(&mut self, from: NodeId) -> bool {
-        self.stand_ins.as_mut().is_some_and(|all| all.remove(&from))
-    }
-
-    pub(crate) fn is_waiting(&self) -> bool {
-        self.stand_ins.as_ref().is_some_and(|all| !all.is_empty())
-    }
+    pub(crate) stand_ins: BTreeSet<NodeId>,
+    /// The replicas that have reported that they do not serve.
+    pub(crate) not_serving: BTreeSet<NodeId>,
 }
 
 /// What happens once enough replicas have replied to a read.
