@@ -1,6 +1,7 @@
 //! The encoded form of one message.
 
 use bytes::{Bytes, BytesMut};
+use std::time::{Duration, Instant};
 
 /// The minimum size in bytes at which a part of a message, such as a value, should stay in its own
 /// buffer (a *piece* of the [`Frame`]) instead of being copied.
@@ -19,6 +20,7 @@ pub struct Frame {
     first: Bytes,
     rest: Vec<Bytes>,
     pub(crate) follows_large: bool,
+    expires_at: Option<Instant>,
 }
 
 impl Frame {
@@ -50,6 +52,22 @@ impl Frame {
     /// node cannot limit the large values in flight, and may overfill a slow link with them.
     pub const fn follows_large_frames(&self) -> bool {
         self.follows_large
+    }
+
+    /// Returns the time from which the frame is of no use, because its request has ended.
+    ///
+    /// A transport should drop such a frame from its queue. Otherwise new requests wait behind it
+    /// when a link becomes slower.
+    pub const fn expires_at(&self) -> Option<Instant> {
+        self.expires_at
+    }
+
+    /// Lets the frame [expire](Self::expires_at) after `timeout`, or never.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expiring_after(mut self, timeout: Option<Duration>) -> Self {
+        self.expires_at = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        self
     }
 
     /// Iterates over the pieces in order.

@@ -59,7 +59,8 @@
 //! Each lane to each peer has a queue with limits on frames and bytes, which include the bytes that
 //! are being written. A frame for a full queue or a disconnected lane is dropped and counted in
 //! [`PeerCounters`]. A disconnected lane queues nothing, so a returning peer receives no stale
-//! messages.
+//! messages. A frame that [expires](Frame::expires_at) in its queue is dropped too. On Linux, the
+//! kernel holds only 128 KiB of a lane's unsent bytes, so that most frames wait where they can expire.
 
 mod accept;
 mod addresses;

@@ -10,6 +10,7 @@ use replica::protocol::{MessageOf, map_values, visit_values};
 use replica::{Config, NodeId, Policy};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use super::changes::Changes;
 use super::identity::{Identity, Mismatch, Stamp};
@@ -189,8 +190,10 @@ impl<P: Policy> Service for NodeService<P> {
         // A strong reference would keep the mailbox open, and the actor would never end by itself.
         let weak = Arc::downgrade(host);
         let mut last = LastFrame::default();
-        let router = move |to, message| {
+        let timeout = Duration::from_millis(config.request_timeout_ms);
+        let router = move |to, message: MessageOf<P>| {
             if let Some(host) = weak.upgrade() {
+                let expiry = message.expires().then_some(timeout);
                 let packet = Packet::<P> {
                     kind: PACKET,
                     stamp,
@@ -198,7 +201,8 @@ impl<P: Policy> Service for NodeService<P> {
                 };
                 let is_same = |a: &Packet<P>, b: &Packet<P>| wire::is_same(&a.message, &b.message);
                 // The application's `Serialize` runs here.
-                if let Err(panic) = caught(|| host.send(to, last.encode(packet, is_same))) {
+                let send = || host.send(to, last.encode(packet, is_same).expiring_after(expiry));
+                if let Err(panic) = caught(send) {
                     tracing::error!(peer = to.0, panic, "dropped a message after a panic");
                 }
             }

@@ -152,11 +152,11 @@ impl<S: StringPolicy> Service for Server<S> {
         let store = disk.reader();
         let sender = Arc::clone(transport);
         let mut last = LastFrame::default();
+        let timeout = std::time::Duration::from_millis(configs.strings.request_timeout_ms);
         let router = move |to, (message, name): Traced<S>| {
-            sender.send(
-                to,
-                last.encode(PeerMessage::space(message, name), PeerMessage::is_same),
-            );
+            let expiry = message.expires().then_some(timeout);
+            let frame = last.encode(PeerMessage::space(message, name), PeerMessage::is_same);
+            sender.send(to, frame.expiring_after(expiry));
         };
         let (actor, mailbox) = Actor::new(spaces, disk, Box::new(router), configs.inbox);
         let control = mailbox.control().clone();

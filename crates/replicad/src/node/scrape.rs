@@ -277,7 +277,7 @@ fn show_lanes(figures: &mut Figures, transport: &Transport) {
     );
     figures.counters(
         "peer_dropped_full",
-        "Frames dropped because the send queue was full",
+        "Frames dropped because the send queue was full, or held them for a request timeout",
         per_lane(|it| it.dropped_full.load(Relaxed)),
     );
     figures.counters(

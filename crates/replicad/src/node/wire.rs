@@ -156,6 +156,14 @@ impl<S: StringPolicy> KeyspaceMessage<S> {
         }
     }
 
+    /// Returns whether the message is of no use after a request timeout.
+    pub(super) const fn expires(&self) -> bool {
+        match self {
+            Self::Strings(message) | Self::Probed(message) => message.expires(),
+            Self::Records(message) => message.expires(),
+        }
+    }
+
     /// Estimates the memory of the decoded message.
     pub(super) fn memory_bytes(&self) -> usize {
         match self {

@@ -39,7 +39,7 @@ pub struct LaneCounters {
     pub frames_sent: AtomicU64,
     /// Bytes sent, including length prefixes and excluding TLS overhead.
     pub bytes_sent: AtomicU64,
-    /// Frames that were dropped because the queue was full.
+    /// Frames that were dropped because the queue was full, or that expired in it.
     pub dropped_full: AtomicU64,
     /// Frames that were dropped because the lane was disconnected or broke.
     pub dropped_down: AtomicU64,

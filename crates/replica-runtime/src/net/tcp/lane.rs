@@ -30,6 +30,9 @@ use crate::net::tls::Identity;
 /// The maximum number of frames and bytes offered to one system call.
 const BATCH_FRAMES: usize = 1024;
 const BATCH_BYTES: usize = 256 * 1024;
+/// The most bytes that wait in the kernel. The others stay in the queue, where they can expire.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES: u32 = 128 * 1024;
 /// The maximum number of slices in one vectored write.
 const SLICES: usize = 64;
 /// The most bytes of heartbeat replies in one read.
@@ -240,6 +243,9 @@ impl Dialler {
 
     async fn greet(&mut self, tcp: TcpStream) -> Result<Stream, LinkError> {
         tcp.set_nodelay(true)?;
+        // Without this option, which some sandboxes lack, a link only takes longer to recover.
+        #[cfg(target_os = "linux")]
+        let _unsupported = socket2::SockRef::from(&tcp).set_tcp_notsent_lowat(UNSENT_BYTES);
         let options = &self.shared.options;
         let mut stream: Stream = match &options.tls {
             Some(tls) => {
@@ -372,7 +378,8 @@ impl Writer<'_> {
     /// Writes the oldest queued frames. Returns false if there were none.
     async fn write_some(&mut self, stream: &mut Stream) -> Result<bool, LinkError> {
         let queue = self.peer.queue(self.lane);
-        if !queue.take(&mut self.frames, BATCH_FRAMES, BATCH_BYTES) {
+        let counters = self.peer.counters.lane(self.lane);
+        if !queue.take(&mut self.frames, BATCH_FRAMES, BATCH_BYTES, counters) {
             return Ok(false);
         }
         let count = self.frames.len();
@@ -382,7 +389,6 @@ impl Writer<'_> {
         }
         self.heartbeats.note_data();
         self.write_batch(stream).await?;
-        let counters = self.peer.counters.lane(self.lane);
         queue.written(count, bytes, counters);
         counters.frames_sent.fetch_add(count as u64, Relaxed);
         let with_lengths = (bytes + 4 * count) as u64;

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 use tokio::sync::Notify;
 
 use super::counters::LaneCounters;
@@ -92,17 +93,29 @@ impl Queue {
         self.filled.notified().await;
     }
 
-    /// Moves the oldest frames to `out`, until it reaches `max_frames` or `max_bytes`. Returns
-    /// false if there are none.
-    pub(super) fn take(&self, out: &mut Vec<Frame>, max_frames: usize, max_bytes: usize) -> bool {
+    /// Moves the oldest frames to `out`, until it reaches `max_frames` or `max_bytes`, and drops
+    /// those that have expired. Returns false if there are no others.
+    pub(super) fn take(
+        &self,
+        out: &mut Vec<Frame>,
+        max_frames: usize,
+        max_bytes: usize,
+        counters: &LaneCounters,
+    ) -> bool {
+        let now = Instant::now();
         let mut state = lock(&self.state);
         let mut bytes = 0;
         while out.len() < max_frames
             && bytes < max_bytes
             && let Some(frame) = state.waiting.pop_front()
         {
-            bytes += frame.len();
-            out.push(frame);
+            if frame.expires_at().is_some_and(|time| time <= now) {
+                state.release(1, frame.len(), counters);
+                counters.dropped_full.fetch_add(1, Relaxed);
+            } else {
+                bytes += frame.len();
+                out.push(frame);
+            }
         }
         if !state.waiting.is_empty() {
             self.filled.notify_one();
@@ -112,11 +125,16 @@ impl Queue {
 
     /// Records that frames from `take` have been written.
     pub(super) fn written(&self, frames: usize, bytes: usize, counters: &LaneCounters) {
-        let mut state = lock(&self.state);
-        state.frames = state.frames.saturating_sub(frames);
-        state.bytes = state.bytes.saturating_sub(bytes);
-        counters.queued_frames.store(state.frames, Relaxed);
-        counters.queued_bytes.store(state.bytes, Relaxed);
+        lock(&self.state).release(frames, bytes, counters);
+    }
+}
+
+impl State {
+    fn release(&mut self, frames: usize, bytes: usize, counters: &LaneCounters) {
+        self.frames = self.frames.saturating_sub(frames);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        counters.queued_frames.store(self.frames, Relaxed);
+        counters.queued_bytes.store(self.bytes, Relaxed);
     }
 }
 
@@ -135,7 +153,7 @@ mod tests {
         queue.open();
         (0..3).for_each(|_| queue.push(frame(10), &counters));
         let mut taken = Vec::new();
-        assert!(queue.take(&mut taken, 10, 1_000));
+        assert!(queue.take(&mut taken, 10, 1_000, &counters));
         assert_eq!(taken.len(), 3);
         queue.push(frame(10), &counters);
         assert_eq!(counters.dropped_full.load(Relaxed), 1);
@@ -157,6 +175,22 @@ mod tests {
     }
 
     #[test]
+    fn expired_frames_are_dropped_and_free_their_room() {
+        let queue = Queue::new(3, 100);
+        let counters = LaneCounters::default();
+        queue.open();
+        for (bytes, seconds) in [(1, Some(0)), (2, Some(3_600)), (3, None)] {
+            let timeout = seconds.map(std::time::Duration::from_secs);
+            queue.push(frame(bytes).expiring_after(timeout), &counters);
+        }
+        let mut taken = Vec::new();
+        queue.take(&mut taken, 10, 100, &counters);
+        assert_eq!(taken.iter().map(Frame::len).collect::<Vec<_>>(), [2, 3]);
+        assert_eq!(counters.dropped_full.load(Relaxed), 1);
+        assert_eq!(counters.queued_bytes.load(Relaxed), 5);
+    }
+
+    #[test]
     fn a_closed_queue_holds_nothing() {
         let queue = Queue::new(10, 100);
         let counters = LaneCounters::default();
@@ -167,7 +201,7 @@ mod tests {
         queue.close(&counters);
         queue.push(frame(1), &counters);
         assert_eq!(counters.dropped_down.load(Relaxed), 3);
-        assert!(!queue.take(&mut Vec::new(), 10, 100));
+        assert!(!queue.take(&mut Vec::new(), 10, 100, &counters));
         assert_eq!(counters.queued_bytes.load(Relaxed), 0);
     }
 
@@ -178,10 +212,10 @@ mod tests {
         queue.open();
         (1..=4).for_each(|bytes| queue.push(frame(bytes), &counters));
         let mut taken = Vec::new();
-        queue.take(&mut taken, 10, 3);
+        queue.take(&mut taken, 10, 3, &counters);
         assert_eq!(taken.iter().map(Frame::len).collect::<Vec<_>>(), [1, 2]);
         taken.clear();
-        queue.take(&mut taken, 1, 100);
+        queue.take(&mut taken, 1, 100, &counters);
         assert_eq!(taken.len(), 1);
         assert_eq!(taken[0].len(), 3);
     }
