@@ -3,6 +3,7 @@
 mod builder;
 mod call;
 mod changes;
+mod defaults;
 #[cfg(feature = "documents")]
 pub(crate) mod documents;
 mod engine;

@@ -111,16 +111,16 @@ fn an_older_write_is_acknowledged_and_ignored() {
     assert_eq!(timestamp, Timestamp(100), "what is held instead");
 }
 
-/// B2: W is (K + 1) / 2 and R is K - W + 1, also for an even K.
+/// B2: W is K / 2 + 1 and R is K - W + 1, also for an even K.
 #[test]
 fn quorums_meet_for_even_and_odd_k() {
     for (k, w, r) in [
         (1, 1, 1),
-        (2, 1, 2),
+        (2, 2, 1),
         (3, 2, 2),
-        (4, 2, 3),
+        (4, 3, 2),
         (5, 3, 3),
-        (6, 3, 4),
+        (6, 4, 3),
     ] {
         let store = store(7, k);
         let outcome = store.node(1).try_put("k", "v", 1).expect("all are up");
@@ -139,6 +139,19 @@ fn quorums_meet_for_even_and_odd_k() {
             "K = {k}"
         );
         assert_eq!(store.node(2).get("k").as_deref(), Some("v"));
+    }
+}
+
+/// B2.
+#[test]
+fn writes_of_a_node_that_is_cut_off_are_not_confirmed() {
+    for nodes in [3, 4, 5] {
+        let store = TimestampedStore::new(nodes, None).expect("a valid configuration");
+        let others: Vec<NodeId> = (2..=nodes).map(NodeId).collect();
+        store.cluster().partition(&[NodeId(1)], &others);
+        let keys = (0..40).map(|i| format!("key {i}"));
+        let confirmed: Vec<_> = keys.filter(|key| store.node(1).put(key, "v", 1)).collect();
+        assert_eq!(confirmed, [""; 0], "{nodes} nodes");
     }
 }
 

@@ -64,9 +64,9 @@ pub trait Home: Send {
         None
     }
 
-    /// Changes the number of partitions of a node that has no cluster yet. The default does nothing.
-    fn set_partitions(&mut self, partitions: u32) {
-        let _ = partitions;
+    /// Changes the terms of a node that has no cluster yet. The default does nothing.
+    fn set_terms(&mut self, terms: StoreTerms) {
+        let _ = terms;
     }
 
     /// Durably records that the node accepts a bootstrap proposal, instead of any earlier one.
@@ -145,12 +145,10 @@ impl Home for Directory {
         self.dir.invitation()
     }
 
-    fn set_partitions(&mut self, partitions: u32) {
-        if let Some(terms) = &mut self.dir.terms {
-            terms.partitions = partitions;
-        }
+    fn set_terms(&mut self, terms: StoreTerms) {
+        self.dir.terms = Some(terms);
         for (_, config) in &mut self.keyspaces {
-            config.partitions = partitions;
+            terms.configure(config);
         }
     }
 

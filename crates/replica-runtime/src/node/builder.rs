@@ -49,6 +49,8 @@ pub struct Builder {
     store: StoreSettings,
     replication_factor: Option<u32>,
     partitions: Option<u32>,
+    /// Whether this is a timestamped store whose read quorum the application has not set.
+    has_default_quorums: bool,
     fanout: Option<u32>,
     configure: Vec<Configure>,
     value_name: Option<String>,
@@ -80,6 +82,7 @@ impl Builder {
             store: StoreSettings::DEFAULT,
             replication_factor: None,
             partitions: None,
+            has_default_quorums: false,
             fanout: None,
             configure: Vec::new(),
             value_name: None,

@@ -22,7 +22,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 /// A running node. Dropping it stops the node.
 pub(crate) struct Engine<P: Policy> {
-    /// The builder's settings. Only the service knows the final number of partitions.
+    /// The builder's settings. Only the service knows the final partitions and quorums.
     pub(crate) config: Config,
     /// Generates timestamps for the application, in a store that takes them from its callers.
     pub(crate) clock: SharedHybridClock,

@@ -49,10 +49,9 @@ pub(super) struct Identity {
 pub(super) type Stamp = [u8; 8];
 
 impl Identity {
-    pub(super) fn with_partitions(&self, partitions: u32) -> Self {
-        let mut identity = self.clone();
-        identity.terms.partitions = partitions;
-        identity
+    pub(super) fn with_terms(&self, terms: StoreTerms) -> Self {
+        let value_type = self.value_type.clone();
+        Self { value_type, terms }
     }
 
     pub(super) fn check_peer(&self, theirs: &Self) -> Result<(), Mismatch> {

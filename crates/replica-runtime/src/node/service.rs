@@ -13,12 +13,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::changes::Changes;
+use super::defaults::Defaults;
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
 use super::mismatches::Mismatches;
 use super::notices::{Event, Local, Notices};
 use super::outdated::Outdated;
-use crate::cluster::{ClusterId, ClusterStanding, WIRE_VERSION, WireMismatch};
+use crate::cluster::{ClusterId, ClusterStanding, StoreTerms, WIRE_VERSION, WireMismatch};
 use crate::disk::{StoreReader, caught};
 use crate::host::wire::{self, InvalidMessage, LastFrame, WireFormat};
 use crate::host::{
@@ -64,9 +65,10 @@ pub(crate) struct NodeService<P: Policy> {
     config: Config,
     identity: Identity,
     pub(super) outdated: Outdated,
-    /// Overrides the number of partitions in `config` and `identity`. Until it is set, the node takes
-    /// the number from the first member that it hears from.
-    partitions: OnceLock<u32>,
+    defaults: Defaults,
+    /// Overrides the terms in `config` and `identity`. Until it is set, the `defaults` yield to the
+    /// first member that the node hears from.
+    terms: OnceLock<StoreTerms>,
     running: OnceLock<(Stamp, Mailbox<Single<P>>)>,
     pub(super) mismatches: Arc<Mismatches>,
     pub(super) changes: Arc<Changes>,
@@ -76,7 +78,7 @@ pub(crate) struct NodeService<P: Policy> {
 }
 
 impl<P: Policy> NodeService<P> {
-    pub(super) fn new(config: Config, identity: Identity) -> Self {
+    pub(super) fn new(config: Config, identity: Identity, defaults: Defaults) -> Self {
         Self {
             changes: Arc::new(Changes::new(config.node)),
             notices: Arc::new(Notices::new()),
@@ -85,32 +87,29 @@ impl<P: Policy> NodeService<P> {
             outdated: Outdated::new(&config),
             config,
             identity,
-            partitions: OnceLock::new(),
+            defaults,
+            terms: OnceLock::new(),
             running: OnceLock::new(),
             mismatches: Arc::default(),
         }
     }
 
     pub(super) fn identity(&self) -> Identity {
-        self.identity.with_partitions(self.partitions())
+        self.identity.with_terms(self.terms())
     }
 
     pub(super) fn placement(&self) -> Placement {
-        let Config {
-            nodes,
-            replication_factor,
-            ..
-        } = self.config;
-        Placement::new(nodes, replication_factor, self.partitions())
+        let terms = self.terms();
+        Placement::new(terms.nodes, terms.replication_factor, terms.partitions)
     }
 
-    /// Makes the current number of partitions final, and returns it.
-    pub(super) fn fix_partitions(&self) -> u32 {
-        *self.partitions.get_or_init(|| self.config.partitions)
+    /// Makes the current terms final, and returns them.
+    pub(super) fn fix_terms(&self) -> StoreTerms {
+        *self.terms.get_or_init(|| self.identity.terms)
     }
 
-    fn partitions(&self) -> u32 {
-        *self.partitions.get().unwrap_or(&self.config.partitions)
+    fn terms(&self) -> StoreTerms {
+        *self.terms.get().unwrap_or(&self.identity.terms)
     }
 
     pub(super) fn mailbox(&self) -> Option<&Mailbox<Single<P>>> {
@@ -122,18 +121,19 @@ impl<P: Policy> NodeService<P> {
         Some(super::notices::encode(self.running.get()?.0, notice))
     }
 
-    /// Compares a peer's identity with this node's, and takes a member's number of partitions.
+    /// Compares a peer's identity with this node's, whose defaults yield to a member's settings.
     fn check_identity(&self, host: &Host, hello: &Hello) -> Result<(), Mismatch> {
         let theirs = &hello.identity;
-        let partitions = theirs.terms.partitions;
-        let is_valid = (1..=replica::api::MAX_PARTITIONS).contains(&partitions);
-        if is_valid && *theirs == self.identity.with_partitions(partitions) {
-            let is_member = matches!(hello.standing, ClusterStanding::Member(_));
-            if is_member {
-                self.partitions.get_or_init(|| partitions);
+        let is_valid = (1..=replica::api::MAX_PARTITIONS).contains(&theirs.terms.partitions);
+        if is_valid && matches!(hello.standing, ClusterStanding::Member(_)) {
+            let terms = self.defaults.yield_to(self.identity.terms, &theirs.terms);
+            if *theirs == self.identity.with_terms(terms) {
+                self.terms.get_or_init(|| terms);
             }
-            if !is_member && (host.cluster().is_some() || *theirs == self.identity) {
-                // The peer will take the cluster's number, or report that it cannot.
+        } else if is_valid {
+            // The peer will take the cluster's settings, or report that it cannot.
+            let joined = theirs.with_terms(Defaults::ALL.yield_to(theirs.terms, &self.terms()));
+            if *theirs == self.identity || (host.cluster().is_some() && joined == self.identity()) {
                 return Ok(());
             }
         }
@@ -176,15 +176,16 @@ impl<P: Policy> Service for NodeService<P> {
         cluster: ClusterId,
         home: &mut dyn Home,
     ) -> Result<(Control, Option<StoreReader>), BeginError> {
-        let config = Config {
-            partitions: self.partitions(),
-            ..self.config.clone()
-        };
+        let mut config = self.config.clone();
+        self.terms().configure(&mut config);
         let build = |source: &Source<'_>| {
             let node = source.node(SPACE, &config)?;
             Ok(Single::new(node, Arc::clone(&self.changes)))
         };
         let (machine, disk) = host::load(|build| home.open(build), build)?;
+        if let Some(risk) = super::status::quorum_risk(&machine.node) {
+            tracing::warn!(node = config.node.0, "{risk}");
+        }
         let store = disk.reader();
         let stamp = self.identity().stamp(cluster);
         // A strong reference would keep the mailbox open, and the actor would never end by itself.
@@ -273,7 +274,7 @@ impl<P: Policy> Service for NodeService<P> {
     }
 
     fn before_joining(&self, home: &mut dyn Home) {
-        home.set_partitions(self.fix_partitions());
+        home.set_terms(self.fix_terms());
     }
 
     fn encode_standing(&self, standing: ClusterStanding) -> Frame {
@@ -345,7 +346,7 @@ mod tests {
             terms,
         };
         let stamp = identity.stamp(ClusterId(7));
-        let hello = NodeService::<Lww>::new(config, identity)
+        let hello = NodeService::<Lww>::new(config, identity, Defaults::ALL)
             .encode_standing(ClusterStanding::Member(ClusterId(7)));
         assert_eq!(
             hello.into_bytes(),

@@ -26,6 +26,10 @@ pub struct Status {
     /// This field and `Error::Outdated` clear once no such data has arrived for the request timeout
     /// plus four sync intervals, which is 7 seconds by default.
     pub outdated: Option<String>,
+    /// What the cluster risks because a write needs at most half of its replicas, and how to change
+    /// that. `None` with the default quorums of a new cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quorum_risk: Option<String>,
     /// The number of keys that hold a value on this node. Expired keys and deleted documents do not
     /// count.
     pub keys: usize,
@@ -104,8 +108,10 @@ impl Status {
         let mut partitions = Vec::new();
         let mut is_catching_up = false;
         let mut counters = Counters::default();
+        let mut risk = None;
         if let Some(mailbox) = service.mailbox() {
             let node = &mailbox.read().node;
+            risk = quorum_risk(node);
             for (id, partition) in node.all_partitions() {
                 let status = partition.status();
                 is_catching_up |= status.is_catching_up;
@@ -140,6 +146,7 @@ impl Status {
                 .map_or_else(|| host.state(), |_| NodeState::Failed),
             cluster: host.cluster(),
             outdated: service.outdated.reason(),
+            quorum_risk: risk,
             keys: key_count(engine, sync.is_some()),
             tombstones: partitions
                 .iter()
@@ -179,6 +186,21 @@ impl SyncStatus {
     const fn of<P: Policy>(_: &Engine<P>) -> Option<Self> {
         None
     }
+}
+
+/// Returns the [`Status::quorum_risk`] of the node's layout.
+pub(super) fn quorum_risk<P: Policy>(node: &replica::protocol::Node<P>) -> Option<String> {
+    let quorums = node.layout()?.quorums();
+    let replicas = quorums.replication_factor;
+    let write = quorums.write;
+    let majority = replicas / 2 + 1;
+    (write < majority).then(|| {
+        format!(
+            "a write is confirmed once {write} of its {replicas} replicas have it, and is lost if \
+             that many nodes lose their data; to wait for a majority, apply the layout change \
+             `Change::new().write_quorum({majority})`"
+        )
+    })
 }
 
 /// Counts the keys with a value. Scans a snapshot of each partition that has keys with deadlines,

@@ -148,8 +148,8 @@ impl Home for StorageHome {
         self.record.invitation.as_ref()
     }
 
-    fn set_partitions(&mut self, partitions: u32) {
-        self.record.identity.terms.partitions = partitions;
+    fn set_terms(&mut self, terms: StoreTerms) {
+        self.record.identity.terms = terms;
     }
 
     fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError> {

@@ -11,6 +11,7 @@ use super::report::Report;
 use super::run::{Steps, run};
 use super::schedule::Schedule;
 use super::swarm::{draw, pick};
+use super::system::System;
 
 /// A series of random simulation runs whose nodes use the same protocol options as deployed nodes
 /// of `replica-runtime` and `replicad`. [`Simulation::shipped`](super::Simulation::shipped) lists
@@ -72,6 +73,11 @@ impl Shipped {
         };
         schedule.shipped = true;
         let is_of_store = self.feature.is_none() && !self.layouts;
+        // A new timestamped store writes to a majority. Some runs keep a stored cluster's quorums.
+        if is_of_store && campaign.system == System::Timestamped && seed / 4 % 4 != 3 {
+            let replicas = schedule.node.replication_factor;
+            schedule.node = schedule.node.with_owners(replicas);
+        }
         if is_of_store || self.limited.is_some() {
             draw_capacity(&mut schedule, self.limited);
         }

@@ -11,7 +11,7 @@ use replica_proto::api::{
 /// The read and write quorum sizes of a [`TimestampedStore`], where each key has `K` replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadMode {
-    /// Sloppy quorums ([`Level::Sloppy`]). A write waits for `W = (K + 1) / 2` nodes, and other nodes
+    /// Sloppy quorums ([`Level::Sloppy`]). A write waits for `W = K / 2 + 1` nodes, and other nodes
     /// stand in for replicas that are down. A read returns the newest value among the reachable
     /// nodes. With the default `K`, every call works while a majority of all nodes is up.
     ///
@@ -68,10 +68,6 @@ impl TimestampedStore {
     ///
     /// `owners` is the replication factor. It defaults to `(nodes + 1) / 2`.
     ///
-    /// The default for three or four nodes is 2. With two replicas, the write quorum is one node,
-    /// so the write is lost if that node loses its data before it has sent the write on. A
-    /// replication factor of 3 or more prevents that.
-    ///
     /// # Errors
     /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::api::MAX_NODES), or if `owners` is 0 or
     /// greater than `nodes`.
@@ -97,12 +93,13 @@ impl TimestampedStore {
             config.replication_factor = owners;
             config.partitions = nodes.saturating_mul(16);
             config.write_quorum = match mode {
-                ReadMode::Quorum => owners.div_ceil(2),
+                ReadMode::Quorum => owners / 2 + 1,
                 ReadMode::ReadOptimised => owners,
             };
             config.read_quorum = owners - config.write_quorum + 1;
         });
-        Ok(Self::try_from(builder.build()?)?)
+        let cluster = builder.build()?;
+        Ok(Self { cluster, mode })
     }
 
     /// Returns a client handle to the given node.
@@ -137,6 +134,8 @@ impl TryFrom<Cluster> for TimestampedStore {
     type Error = ConfigError;
 
     /// Wraps an existing cluster, for example one with custom latencies, timeouts or limits.
+    ///
+    /// A read quorum of 1 selects [`ReadMode::ReadOptimised`].
     ///
     /// ```
     /// use replica::{ClockKind, Cluster, TimestampedStore};
@@ -222,7 +221,8 @@ impl TimestampedNode {
     /// returned as replacement characters.
     ///
     /// # Errors
-    /// Fails if the read was rejected or none of the key's replicas replied.
+    /// Fails if the read was rejected, if none of the key's replicas is reachable, or if too many
+    /// reachable nodes do not reply in time.
     pub fn try_get(&self, key: &str) -> Result<Option<String>, RequestError> {
         let level = match self.mode {
             ReadMode::Quorum => Level::Sloppy,

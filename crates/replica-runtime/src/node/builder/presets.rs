@@ -5,6 +5,8 @@ use replica::{ClockKind, Config};
 use super::Builder;
 
 const CAUSAL_REPLICAS: u32 = 3;
+/// Stands for a read quorum that follows the write quorum, unless the application sets it.
+pub(super) const UNSET_QUORUM: u32 = 0;
 pub(super) const GOSSIP_FANOUT: u32 = 5;
 
 impl Builder {
@@ -15,10 +17,11 @@ impl Builder {
     pub(crate) fn for_timestamped_store(mut self) -> Self {
         let nodes = self.ids().len() as u32;
         self.replication_factor.get_or_insert(nodes.div_ceil(2));
+        self.has_default_quorums = true;
         self.configure_first(|config| {
             config.clock = ClockKind::Caller;
-            config.write_quorum = config.replication_factor.div_ceil(2);
-            config.read_quorum = config.replication_factor - config.write_quorum + 1;
+            config.write_quorum = config.replication_factor / 2 + 1;
+            config.read_quorum = UNSET_QUORUM;
         })
     }
 

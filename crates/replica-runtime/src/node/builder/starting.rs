@@ -11,11 +11,13 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use twox_hash::XxHash3_128;
 
+use super::presets::UNSET_QUORUM;
 use super::{Builder, Join};
 use crate::cluster::{ClusterId, ConflictPolicy, Invitation, JoinError, StoreTerms};
 use crate::host::{BeginError, Home, Host, NodeState};
 use crate::net::tcp::{self, TcpTransport, TransportLimits, TransportOptions};
 use crate::net::{Handler, listen};
+use crate::node::defaults::{Defaults, timestamped_read_quorum};
 use crate::node::identity::{Identity, without_paths};
 use crate::node::notices::Seeds;
 use crate::node::place::{Opened, Place};
@@ -63,9 +65,10 @@ impl Builder {
             peers,
         } = self.prepare::<V>().await?;
         let is_member = home.cluster().is_some();
-        let service = Arc::new(NodeService::new(config.clone(), identity));
-        if is_member || !self.has_default_partitions(&config) {
-            service.fix_partitions();
+        let defaults = self.defaults(&config);
+        let service = Arc::new(NodeService::new(config.clone(), identity, defaults));
+        if is_member {
+            service.fix_terms();
         }
         // The detector relies on the heartbeats of the TCP transport.
         let detector = PhiAccrual::new(PhiConfig::default())
@@ -125,10 +128,10 @@ impl Builder {
         }
         let place = std::mem::replace(&mut self.place, Place::Memory);
         let opened = blocking(move || place.open(node)).await?;
-        if let Some(stored) = opened.terms()
-            && self.has_default_partitions(&config)
-        {
-            config.partitions = stored.partitions;
+        if let Some(stored) = opened.terms() {
+            let own = StoreTerms::new(stored.conflict, &config);
+            let terms = self.defaults(&config).yield_to(own, &stored);
+            terms.configure(&mut config);
         }
         let invitation = self.find_invitation(&opened, &config).await?;
         let mut peers: Vec<NodeId> = self.others().map(|(id, _)| id).collect();
@@ -279,6 +282,11 @@ impl Builder {
         for change in self.configure.drain(..) {
             change(&mut config);
         }
+        self.has_default_quorums &= config.read_quorum == UNSET_QUORUM;
+        if self.has_default_quorums {
+            let replicas = config.replication_factor;
+            config.read_quorum = timestamped_read_quorum(replicas, config.write_quorum);
+        }
         if config.gossip.is_some() && self.has_default_partitions(&config) {
             config.partitions = 1;
         }
@@ -293,6 +301,13 @@ impl Builder {
     /// Returns whether the number of partitions yields to that of an existing cluster.
     const fn has_default_partitions(&self, config: &Config) -> bool {
         self.partitions.is_none() && config.partitions == DEFAULT_PARTITIONS
+    }
+
+    const fn defaults(&self, config: &Config) -> Defaults {
+        Defaults {
+            partitions: self.has_default_partitions(config),
+            quorums: self.has_default_quorums,
+        }
     }
 
     fn check(&self, config: &Config, by_time: bool, is_invited: bool) -> Result<(), StartError> {

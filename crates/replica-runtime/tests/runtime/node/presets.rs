@@ -4,7 +4,10 @@ use crdt::Timestamp;
 use crdt::clock::HybridClock;
 use replica_runtime::stores::{Causal, Gossip, Majority, Sibling, Timestamped};
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Error, Level, Node, RequestError};
+use replica_runtime::{Change, Error, Level, Node, RequestError};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crate::node::{
@@ -130,6 +133,59 @@ async fn periodic_purge_waits_for_every_replica_and_restores_no_deleted_value() 
     node.put("k", "new", node.timestamp()?).await?;
     assert_eq!(node.get("k").await?, Some(text("new")));
     cluster.shutdown().await;
+    Ok(())
+}
+
+/// B2, B5.
+#[tokio::test]
+async fn timestamped_store_of_three_nodes_confirms_only_what_two_nodes_hold() -> TestResult {
+    let mut cluster = Cluster::<Timestamped>::start_with(3, patient).await;
+    assert_eq!(cluster.node(1).status().quorum_risk, None);
+    cluster.stop(3).await;
+    for key in (0..8).map(|key| key.to_string()) {
+        cluster.node(1).put(&key, "v", 1).await?;
+        assert_eq!(cluster.node(2).get(&key).await?, Some(text("v")));
+    }
+    cluster.stop(2).await;
+    let put = |key: u32| {
+        let put = cluster.node(1).put(key.to_string(), "w", 2);
+        put.timeout(Duration::from_millis(200))
+    };
+    for key in 0..8 {
+        assert!(put(key).await.is_err(), "key {key}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn stored_timestamped_cluster_keeps_its_quorums_and_reports_their_risk() -> TestResult {
+    let root = tempfile::tempdir()?;
+    let disk = on_disk(root.path());
+    let is_new = Arc::new(AtomicBool::new(true));
+    let creates = Arc::clone(&is_new);
+    let mut cluster = Cluster::<Timestamped>::start_with(3, move |id, builder| {
+        if !creates.load(Relaxed) {
+            return disk(id, builder);
+        }
+        disk(id, builder).configure(|config| (config.write_quorum, config.read_quorum) = (1, 2))
+    })
+    .await;
+    cluster.node(1).put("k", "v", 1).level(Level::All).await?;
+
+    is_new.store(false, Relaxed);
+    cluster.restart(2).await;
+    cluster.stop(3).await;
+    std::fs::remove_dir_all(root.path().join("3"))?;
+    cluster.restart(3).await;
+    for id in [2, 3] {
+        let node = cluster.node(id);
+        node.ready().await?;
+        assert_eq!(node.get("k").await?, Some(text("v")));
+        let risk = node.status().quorum_risk.unwrap_or_default();
+        assert!(risk.contains("write_quorum(2)"), "node {id}: {risk}");
+    }
+    cluster.change(Change::new().write_quorum(2)).await?;
+    until(async || cluster.nodes().all(|it| it.status().quorum_risk.is_none())).await;
     Ok(())
 }
 

@@ -167,7 +167,7 @@ impl<'a> Key<'a> {
             Store::Majority => true,
             // The second copy may be a hint, which a restart loses.
             Store::Timestamped => {
-                let write_quorum = self.shape.replication_factor().div_ceil(2);
+                let write_quorum = self.shape.replication_factor() / 2 + 1;
                 write_quorum > 1 && write.succeeded().is_some() && !self.history.has_restart
             }
             _ => false,
