@@ -6,7 +6,6 @@ use rand::RngExt as _;
 use replica::crdt::store::Cut;
 use replica::protocol::{Partition, State};
 use replica::{Level, NodeId};
-use std::ops::Range;
 
 use crate::clients::Run;
 use crate::plan::{CHUNK_BYTES, MBIT, Plan, TIMEOUT_MS, Trouble};
@@ -29,6 +28,10 @@ pub(crate) fn check<P: Stores>(plan: Plan) -> Verdict {
         Trouble::SlowDisk(_) | Trouble::SlowLink | Trouble::Pause => run.slow_down_one_node(),
         Trouble::Wipe | Trouble::Absence => run.catch_up_under_writes(),
         Trouble::Pipeline => run.pipeline_through_a_stall(),
+        Trouble::OneKey(contest) => run.write_one_key(contest),
+        Trouble::Crowd(clients) => run.serve_a_crowd(clients),
+        Trouble::Narrowing(clients) => run.narrow_the_links(clients),
+        Trouble::MixedSizes => run.mix_sizes(),
     };
     verdict.map_err(|failure| format!("{failure}; KB sent: {}", run.world.describe_traffic()))
 }
@@ -37,7 +40,7 @@ impl<P: Stores> Run<P> {
     fn overload_with_writes(&mut self, ms: u64) -> Verdict {
         let before = self.world.carried();
         let useful = self.overload(self.plan.write_capacity(), ms, Self::write_new)?;
-        let outage_ms = self.check_recovery()?;
+        let outage_ms = self.check_recovery(0)?;
         // A write that needs no quorum succeeds at once, and the links carry it later.
         let stored = self.settle(20 * ms + 12 * TIMEOUT_MS)?;
         let probes = self.writes.len() as u64 - useful.offered;
@@ -62,7 +65,7 @@ impl<P: Stores> Run<P> {
         self.fill(200);
         let capacity = self.plan.values_per_second() * f64::from(self.plan.nodes);
         let useful = self.overload(capacity, ms, Self::read_elsewhere)?;
-        let outage_ms = self.check_recovery()?;
+        let outage_ms = self.check_recovery(0)?;
         self.settle(12 * TIMEOUT_MS)?;
         Ok(format!(
             "{:.0} % useful, outage of {outage_ms} ms",
@@ -104,18 +107,19 @@ impl<P: Stores> Run<P> {
         matches!(self.plan.trouble, Trouble::Reads(_)) && self.plan.level == Level::Linearizable
     }
 
-    /// Checks that writes of one byte succeed two timeouts from now. Returns when the last failed.
-    fn check_recovery(&mut self) -> Result<u64, String> {
+    /// Checks that writes of one byte succeed two timeouts and `extra_ms` from now. Returns when the
+    /// last failed.
+    pub(crate) fn check_recovery(&mut self, extra_ms: u64) -> Result<u64, String> {
         let end_ms = self.world.now_ms;
         self.value.truncate(1);
-        let probes = self.offer(10.0, 3 * TIMEOUT_MS, Self::write_new);
+        let probes = self.offer(10.0, 3 * TIMEOUT_MS + extra_ms, Self::write_new);
         self.world.run_for(TIMEOUT_MS + 100);
         let failed = self
             .calls(probes)
             .iter()
             .rfind(|call| !call.has_succeeded());
         match failed.map(|call| (call.started_ms - end_ms, &call.ended)) {
-            Some((ms, ended)) if ms > 2 * TIMEOUT_MS => Err(format!(
+            Some((ms, ended)) if ms > 2 * TIMEOUT_MS + extra_ms => Err(format!(
                 "a write {ms} ms after the overload ended with {ended:?}"
             )),
             last => Ok(last.map_or(0, |(ms, _)| ms)),
@@ -134,7 +138,7 @@ impl<P: Stores> Run<P> {
         let plan = self.plan;
         let requests = self.load_beside(Some(plan.trouble))?;
         // Where links carry few values in a timeout, requests at random times can overload them.
-        let has_few_values = plan.values_per_second() * TIMEOUT_MS as f64 / 1_000.0 <= FEW_VALUES;
+        let has_few_values = plan.values_per_timeout() <= FEW_VALUES;
         if requests.is_err()
             && plan.excuses_bursts
             && has_few_values
@@ -295,11 +299,13 @@ impl<P: Stores> Run<P> {
         node
     }
 
-    fn check_all_succeeded(&self, calls: Range<usize>) -> Verdict {
+    pub(crate) fn check_all_succeeded(
+        &self,
+        calls: impl ExactSizeIterator<Item = usize>,
+    ) -> Verdict {
         let total = calls.len();
-        let failed: Vec<_> = self
-            .calls(calls)
-            .iter()
+        let failed: Vec<_> = calls
+            .map(|call| &self.world.calls[call])
             .filter(|call| !call.has_succeeded())
             .collect();
         let Some(first) = failed.first() else {

@@ -52,8 +52,12 @@ impl<P: Stores> Run<P> {
 
     /// Writes a new key through a random caller.
     pub(crate) fn write_new(&mut self) {
-        let key = format!("{:016x}", self.rng.random::<u64>());
-        self.write(key.into());
+        let key = self.new_key();
+        self.write(key);
+    }
+
+    pub(crate) fn new_key(&mut self) -> Bytes {
+        format!("{:016x}", self.rng.random::<u64>()).into()
     }
 
     /// Writes a new key of which `replica` is a replica.
@@ -74,11 +78,17 @@ impl<P: Stores> Run<P> {
 
     fn write(&mut self, key: Bytes) {
         let node = self.caller();
+        self.write_through(node, key, self.value.clone());
+    }
+
+    /// Starts a write, and returns its index among the calls.
+    pub(crate) fn write_through(&mut self, node: NodeId, key: Bytes, value: Bytes) -> usize {
         let is_timestamped = self.plan.store == Store::Timestamped;
         let time = is_timestamped.then_some(Timestamp(1 + self.world.calls.len() as u64));
-        let put = P::put(key.clone(), self.value.clone(), time);
+        let put = P::put(key.clone(), value, time);
         let call = self.world.call(node, Request::new(put, self.plan.level));
         self.writes.push((key, call));
+        call
     }
 
     /// Reads a written key through a random caller that is not its replica, if there is one.
@@ -140,7 +150,7 @@ impl<P: Stores> Run<P> {
         self.set_rate(self.plan.mbit * MBIT);
     }
 
-    fn set_rate(&mut self, bytes_per_ms: u64) {
+    pub(crate) fn set_rate(&mut self, bytes_per_ms: u64) {
         for machine in &mut self.world.machines {
             machine.link.bytes_per_ms = bytes_per_ms;
         }

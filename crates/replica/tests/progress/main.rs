@@ -13,6 +13,7 @@
     reason = "a test's settings and figures"
 )]
 
+mod awaiting;
 mod checks;
 mod clients;
 mod network;
@@ -26,7 +27,7 @@ use replica::policies::table::Table;
 use replica::{CausalValue, Level, Lww, MultiValue};
 
 use checks::{Verdict, check};
-use plan::{Plan, Store, Trouble, Values};
+use plan::{Contest, Plan, Store, Trouble, Values, Writer};
 use policies::Assign;
 
 fn run(plan: Plan) -> Verdict {
@@ -59,9 +60,12 @@ fn assert_seeds_pass(store: Store) {
     let seeds = std::env::var("PROGRESS_SEEDS").unwrap_or_else(|_| "0..1".into());
     let (first, end) = seeds.split_once("..").expect("PROGRESS_SEEDS is FROM..TO");
     let number = |text: &str| text.parse::<u64>().expect("a seed is a number");
-    assert_all_pass((number(first)..number(end)).map(|seed| Plan {
-        excuses_bursts: true,
-        ..Plan::draw(store, seed)
+    assert_all_pass((number(first)..number(end)).flat_map(|seed| {
+        let even = Plan {
+            excuses_bursts: true,
+            ..Plan::draw(store, seed)
+        };
+        [even, Plan::draw_uneven(store, seed)]
     }));
 }
 
@@ -267,4 +271,87 @@ fn pipelining_client_is_not_refused_after_a_stall() {
 #[test]
 fn push_leaves_the_room_of_a_forwarded_write() {
     assert_all_pass([1_152, 1_166, 1_188].map(|seed| Plan::draw(Store::Causal, seed)));
+}
+
+/// Returns plans in which a client of a slow node competes with the `fast` clients of others.
+fn contests(values: Values, slow: Writer, fast: [Option<Writer>; 2]) -> [Plan; 3] {
+    [(3, 0, 10, 0), (3, 40, 1, 20), (5, 100, 1, 0)].map(
+        |(nodes, distance_ms, commit_ms, pause_ms)| {
+            let contest = Contest {
+                slow,
+                distance_ms,
+                commit_ms,
+                fast,
+                pause_ms,
+            };
+            Plan {
+                values,
+                nodes,
+                commit_ms: 1,
+                ..Plan::new(Store::Majority, 200, 64, Trouble::OneKey(contest))
+            }
+        },
+    )
+}
+
+/// A4.
+#[test]
+fn plain_write_through_a_slow_node_ends_beside_faster_plain_writes() {
+    let fast = [Some(Writer::Plain), None];
+    assert_all_pass(contests(Values::Lww, Writer::Plain, fast));
+    assert_all_pass(contests(Values::Register, Writer::Plain, fast));
+}
+
+#[test]
+fn plain_write_through_a_slow_node_gets_a_turn_between_ballots() {
+    let fast = [Some(Writer::Atomic); 2];
+    assert_all_pass(contests(Values::Register, Writer::Plain, fast));
+}
+
+#[test]
+fn ballot_of_a_slow_node_gets_a_turn_beside_faster_writers() {
+    for writer in [Writer::Plain, Writer::Atomic] {
+        let fast = [Some(writer), None];
+        assert_all_pass(contests(Values::Register, Writer::Atomic, fast));
+    }
+}
+
+/// B3.
+#[test]
+fn sloppy_read_sees_a_confirmed_write_while_the_links_are_full() {
+    assert_all_pass([(3, 8), (5, 64)].map(|(nodes, clients)| Plan {
+        nodes,
+        ..Plan::new(Store::Timestamped, 8, 16_000, Trouble::Crowd(clients))
+    }));
+}
+
+#[test]
+fn clients_that_await_their_calls_are_not_refused() {
+    let stores = [Store::Timestamped, Store::Causal];
+    assert_all_pass(stores.map(|store| {
+        let mut plan = Plan::new(store, 8, 16_000, Trouble::Crowd(128));
+        if store == Store::Causal {
+            plan.level = Level::Quorum;
+        }
+        plan
+    }));
+}
+
+#[test]
+fn small_requests_succeed_soon_after_the_links_narrow() {
+    assert_all_pass(
+        [(Store::Majority, 3), (Store::Causal, 5)].map(|(store, nodes)| Plan {
+            nodes,
+            level: Level::Quorum,
+            ..Plan::new(store, 200, 50_000, Trouble::Narrowing(200))
+        }),
+    );
+}
+
+#[test]
+fn small_requests_succeed_beside_an_overload_with_values_of_any_size() {
+    assert_all_pass([4_000, 50_000, 200_000].map(|bytes| Plan {
+        nodes: 3,
+        ..Plan::new(Store::Majority, 10, bytes, Trouble::MixedSizes)
+    }));
 }

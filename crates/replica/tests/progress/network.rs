@@ -12,6 +12,9 @@ const LARGE_BYTES: u64 = 64 << 10;
 /// A connection drops further messages while it holds this many bytes.
 const QUEUE_BYTES: u64 = 64 << 20;
 
+/// The bytes that a connection has handed to the kernel, which can no longer expire.
+pub(crate) const KERNEL_BYTES: u64 = 384 << 10;
+
 /// When a receiver first hears that a message is arriving, and how often it does afterwards.
 const FIRST_REPORT_MS: u64 = 20;
 const REPORT_INTERVAL_MS: u64 = 50;
@@ -29,16 +32,29 @@ pub(crate) struct Link<M> {
     /// The bytes that the link has carried.
     pub(crate) carried: u64,
     latency_ms: u64,
+    /// The further latency of the messages from each distant sender.
+    pub(crate) distances_ms: BTreeMap<NodeId, u64>,
     /// The connections that have messages, by sender and by whether they are for large ones.
     connections: BTreeMap<(NodeId, bool), Connection<M>>,
     /// What has passed the link, with its time of arrival.
     travelling: VecDeque<(u64, Arrival<M>)>,
 }
 
+/// A message, and what its sender tells the transport about it.
+pub(crate) struct Frame<M> {
+    pub(crate) message: M,
+    /// The bytes that have yet to pass.
+    pub(crate) bytes: u64,
+    pub(crate) follows_large: bool,
+    pub(crate) expires_ms: Option<u64>,
+}
+
 struct Connection<M> {
-    /// Each message with the number of its bytes that have yet to pass.
-    queue: VecDeque<(u64, M)>,
+    queue: VecDeque<Frame<M>>,
     bytes: u64,
+    /// How many of the first frames are in the kernel, and their bytes.
+    in_kernel: usize,
+    kernel_bytes: u64,
     report_ms: u64,
 }
 
@@ -48,25 +64,28 @@ impl<M> Link<M> {
             bytes_per_ms,
             carried: 0,
             latency_ms,
+            distances_ms: BTreeMap::new(),
             connections: BTreeMap::new(),
             travelling: VecDeque::new(),
         }
     }
 
-    /// Queues a message. It uses the second connection if it is large or `follows_large`.
-    pub(crate) fn send(&mut self, from: NodeId, (bytes, message): (u64, M), follows_large: bool) {
-        let is_large = follows_large || bytes >= LARGE_BYTES;
+    /// Queues a frame. It uses the second connection if it is large or follows large ones.
+    pub(crate) fn send(&mut self, from: NodeId, frame: Frame<M>) {
+        let is_large = frame.follows_large || frame.bytes >= LARGE_BYTES;
         let connection = self
             .connections
             .entry((from, is_large))
             .or_insert_with(|| Connection {
                 queue: VecDeque::new(),
                 bytes: 0,
+                in_kernel: 0,
+                kernel_bytes: 0,
                 report_ms: 0,
             });
         if connection.bytes < QUEUE_BYTES {
-            connection.bytes += bytes;
-            connection.queue.push_back((bytes, message));
+            connection.bytes += frame.bytes;
+            connection.queue.push_back(frame);
         }
     }
 
@@ -77,12 +96,16 @@ impl<M> Link<M> {
 
     /// Carries the bytes of one millisecond, and appends what has arrived by now to `inbox`.
     pub(crate) fn tick(&mut self, now_ms: u64, inbox: &mut Vec<Arrival<M>>) {
-        let arrival_ms = now_ms + self.latency_ms;
         let mut budget = self.bytes_per_ms;
         while !self.connections.is_empty() && budget >= self.connections.len() as u64 {
             let share = budget / self.connections.len() as u64;
             for (&(from, _), connection) in &mut self.connections {
-                let arrive = |arrival| self.travelling.push_back((arrival_ms, arrival));
+                let distance_ms = self.distances_ms.get(&from).copied().unwrap_or(0);
+                let arrival_ms = now_ms + self.latency_ms + distance_ms;
+                let arrive = |arrival| {
+                    let position = self.travelling.partition_point(|it| it.0 <= arrival_ms);
+                    self.travelling.insert(position, (arrival_ms, arrival));
+                };
                 let bytes = connection.carry(from, share, now_ms, arrive);
                 budget -= bytes;
                 self.carried += bytes;
@@ -98,6 +121,21 @@ impl<M> Link<M> {
 }
 
 impl<M> Connection<M> {
+    /// Hands frames to the kernel while it has room, and drops those that have expired.
+    fn fill_kernel(&mut self, now_ms: u64) {
+        while self.kernel_bytes < KERNEL_BYTES
+            && let Some(frame) = self.queue.get(self.in_kernel)
+        {
+            if frame.expires_ms.is_some_and(|ms| ms <= now_ms) {
+                self.bytes -= frame.bytes;
+                self.queue.remove(self.in_kernel);
+            } else {
+                self.kernel_bytes += frame.bytes;
+                self.in_kernel += 1;
+            }
+        }
+    }
+
     /// Carries up to `share` bytes, and returns how many there were.
     fn carry(
         &mut self,
@@ -106,17 +144,21 @@ impl<M> Connection<M> {
         now_ms: u64,
         mut arrive: impl FnMut(Arrival<M>),
     ) -> u64 {
-        let carried = share.min(self.bytes);
+        self.fill_kernel(now_ms);
+        let carried = share.min(self.kernel_bytes);
         self.bytes -= carried;
+        self.kernel_bytes -= carried;
         let mut left = carried;
-        while let Some((bytes, message)) = self.queue.pop_front() {
-            if bytes > left {
-                self.queue.push_front((bytes - left, message));
+        while let Some(mut frame) = self.queue.pop_front() {
+            if frame.bytes > left {
+                frame.bytes -= left;
+                self.queue.push_front(frame);
                 break;
             }
-            left -= bytes;
+            left -= frame.bytes;
+            self.in_kernel -= 1;
             self.report_ms = 0;
-            arrive(Arrival::Message(from, message));
+            arrive(Arrival::Message(from, frame.message));
         }
         if self.report_ms == 0 {
             self.report_ms = now_ms + FIRST_REPORT_MS;

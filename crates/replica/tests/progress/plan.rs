@@ -64,6 +64,35 @@ pub(crate) enum Trouble {
     Absence,
     /// One client keeps many requests in flight, while the other nodes stall for half a timeout.
     Pipeline,
+    /// Clients keep writing one key, through a node that is slow and through others.
+    OneKey(Contest),
+    /// So many clients of one node await their writes. Another reads what it has just written.
+    Crowd(usize),
+    /// So many clients await their writes, until the links narrow fiftyfold.
+    Narrowing(usize),
+    /// One node takes twice the writes that the links carry, beside a few small requests.
+    MixedSizes,
+}
+
+/// The clients that write one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Contest {
+    /// The client of the slow node, that node's further latency, and the time of its commits.
+    pub(crate) slow: Writer,
+    pub(crate) distance_ms: u64,
+    pub(crate) commit_ms: u64,
+    /// The clients of two fast nodes, and their pause between calls.
+    pub(crate) fast: [Option<Writer>; 2],
+    pub(crate) pause_ms: u64,
+}
+
+/// How a client writes a contended key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writer {
+    Plain,
+    /// It reads the key first, and needs a ballot only beside other ballots.
+    AfterRead,
+    Atomic,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -132,10 +161,34 @@ impl Plan {
         }
     }
 
-    fn draw_any(store: Store, rng: &mut ChaCha8Rng) -> Self {
-        fn pick<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
-            *choices.choose(rng).expect("there are choices")
+    /// Draws a plan whose nodes, links or clients differ from each other, or change over time.
+    pub(crate) fn draw_uneven(store: Store, seed: u64) -> Self {
+        let rng = &mut ChaCha8Rng::seed_from_u64(!seed);
+        rng.set_stream(store as u64);
+        loop {
+            let mut plan = Self {
+                seed,
+                mbit: pick(rng, &[2, 8, 200]),
+                latency_ms: pick(rng, &[1, 1, 10, 75]),
+                value_bytes: pick(rng, &[64, 16_000, 50_000, 1 << 20]),
+                ..Self::draw_any(store, rng)
+            };
+            // The crowd's writes take a link up to 45 % of a timeout.
+            let share = rng.random_range(0.1..0.45);
+            let clients = (share * plan.values_per_timeout()) as usize;
+            plan.trouble = match rng.random_range(0..4) {
+                0 => Trouble::OneKey(Contest::draw(plan.values, rng)),
+                1 => Trouble::Crowd(clients),
+                2 => Trouble::Narrowing(clients.min(400)),
+                _ => Trouble::MixedSizes,
+            };
+            if plan.is_feasible() && rng.random_bool((USUAL_COST / plan.cost()).min(1.0)) {
+                return plan;
+            }
         }
+    }
+
+    fn draw_any(store: Store, rng: &mut ChaCha8Rng) -> Self {
         let seconds = pick(rng, &[1, 5, 15, 30]);
         let commit_ms = pick(rng, &[1_000, 3_000, 100_000]);
         let troubles = [
@@ -199,8 +252,7 @@ impl Plan {
                 config = config.with_owners(self.nodes.div_ceil(2));
                 config.partitions = 4 * self.nodes;
                 config.clock = ClockKind::Caller;
-                config.write_quorum = config.replication_factor.div_ceil(2);
-                config.read_quorum = config.replication_factor - config.write_quorum + 1;
+                config.read_quorum = config.read_quorum.max(2);
             }
             Store::Causal => {
                 config = config.with_owners(3);
@@ -235,6 +287,15 @@ impl Plan {
     /// Returns the values that one link carries in a second.
     pub(crate) fn values_per_second(&self) -> f64 {
         (self.mbit * MBIT * 1_000) as f64 / self.wire_bytes() as f64
+    }
+
+    pub(crate) fn values_per_timeout(&self) -> f64 {
+        self.values_per_second() * TIMEOUT_MS as f64 / 1_000.0
+    }
+
+    /// Returns whether a read through any node sees each confirmed write while all nodes are up.
+    pub(crate) fn reads_see_writes(&self) -> bool {
+        self.level != Level::One
     }
 
     /// Returns the bytes per millisecond that a node can fetch. Both ends of a round trip may wait
@@ -274,6 +335,20 @@ impl Plan {
         match self.trouble {
             Trouble::Writes(_) => fits,
             Trouble::Reads(_) => fits && config.replication_factor < self.nodes,
+            Trouble::OneKey(_) => {
+                let is_ordered = matches!(self.store, Store::Majority | Store::Causal);
+                is_ordered && self.level != Level::One && self.value_bytes == 64 && self.mbit > 2
+            }
+            // A write that needs no second replica completes at once, however full the links are.
+            Trouble::Crowd(clients) => clients > 0 && self.level != Level::One,
+            Trouble::Narrowing(_) => {
+                self.level != Level::One && self.mbit == 200 && self.value_bytes > 64
+            }
+            // Replicas have to keep up with the writes that complete at once.
+            Trouble::MixedSizes => {
+                let keeps_up = self.level != Level::One || self.fetch_rate() == self.mbit * MBIT;
+                fits && keeps_up && self.value_bytes > 64
+            }
             _ => fits && self.has_small_values(),
         }
     }
@@ -283,10 +358,34 @@ impl Plan {
         let seconds_of_capacity = match self.trouble {
             Trouble::Writes(seconds) => 5 * seconds,
             Trouble::Reads(seconds) => 5 * seconds * u64::from(self.nodes),
+            Trouble::OneKey(_) => return USUAL_COST,
+            Trouble::Narrowing(_) => 2,
+            Trouble::Crowd(_) | Trouble::MixedSizes => 20,
             _ => 10,
         };
         let messages = f64::from(self.config().replication_factor);
         let size = 1.0 + self.value_bytes as f64 / MESSAGE_COST_BYTES;
         self.write_capacity() * seconds_of_capacity as f64 * messages * size
     }
+}
+
+impl Contest {
+    fn draw(values: Values, rng: &mut ChaCha8Rng) -> Self {
+        let writers: &[_] = match values {
+            Values::Register => &[Writer::Plain, Writer::AfterRead, Writer::Atomic],
+            _ => &[Writer::Plain],
+        };
+        let (distance_ms, commit_ms) = pick(rng, &[(0, 10), (0, 100), (40, 1), (100, 1)]);
+        Self {
+            slow: pick(rng, writers),
+            distance_ms,
+            commit_ms,
+            fast: [true, rng.random()].map(|writes| writes.then(|| pick(rng, writers))),
+            pause_ms: pick(rng, &[0, 0, 20]),
+        }
+    }
+}
+
+fn pick<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
+    *choices.choose(rng).expect("there are choices")
 }

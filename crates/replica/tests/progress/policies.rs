@@ -4,14 +4,22 @@ use bytes::Bytes;
 use crdt::{Edit, MvCell, Timestamp};
 use replica::api::SiblingWrite;
 use replica::policies::expiring::{self, ExpiringValue};
-use replica::policies::register::{Register, RegisterWrite};
+use replica::policies::register::{Condition, Expiry, Register, RegisterWrite, Step};
 use replica::policies::table::{self, Table};
 use replica::{CausalValue, CausalWrite, Command, Lww, MultiValue, Policy};
 use serde::{Deserialize, Serialize};
 
+use crate::plan::Writer;
+
 pub(crate) trait Stores: Policy {
     /// Returns the command that stores `value`. Only the timestamped store has a `time`.
     fn put(key: Bytes, value: Bytes, time: Option<Timestamp>) -> Command<Self::Write>;
+
+    /// Returns the command of a writer that competes for `key`.
+    fn compete(key: Bytes, value: Bytes, writer: Writer) -> Command<Self::Write> {
+        assert_eq!(writer, Writer::Plain, "the policy has no other writes");
+        Self::put(key, value, None)
+    }
 }
 
 impl Stores for Lww {
@@ -27,6 +35,15 @@ impl Stores for Lww {
 impl Stores for Register {
     fn put(key: Bytes, value: Bytes, _: Option<Timestamp>) -> Command<Self::Write> {
         RegisterWrite::put(value).into_command(key)
+    }
+
+    fn compete(key: Bytes, value: Bytes, writer: Writer) -> Command<Self::Write> {
+        let write = match writer {
+            Writer::Plain => RegisterWrite::put(value),
+            Writer::AfterRead => Step::expire(Expiry::After(600_000)).into(),
+            Writer::Atomic => Step::put_if(Condition::Present, value, Expiry::Never).into(),
+        };
+        write.into_command(key)
     }
 }
 

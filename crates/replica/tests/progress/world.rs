@@ -1,11 +1,13 @@
 //! Nodes that work in batches, as the runtime's event loop does, in virtual time.
 
+use crdt::causal::Cell as _;
 use replica::api::{PartitionId, RequestId};
 use replica::protocol::{Message, MessageOf, Node, NodeOutput, Now, Partition, Start, State};
-use replica::{Config, NodeId, Policy, Request, RequestError};
+use replica::{Config, NodeId, Outcome, Policy, Request, RequestError};
 use std::mem::{Discriminant, discriminant};
 
-use crate::network::{Arrival, Link};
+use crate::network::{Arrival, Frame, Link};
+use crate::plan::TIMEOUT_MS;
 
 /// The length prefix and the stamp of a frame.
 const FRAME_BYTES: u64 = 13;
@@ -16,6 +18,8 @@ pub(crate) struct Call {
     pub(crate) subject: (NodeId, PartitionId, bool),
     pub(crate) started_ms: u64,
     pub(crate) ended: Option<(u64, Result<(), RequestError>)>,
+    /// Whether the request is a read that has returned no value.
+    pub(crate) found_nothing: bool,
 }
 
 impl Call {
@@ -131,6 +135,15 @@ impl<P: Policy> World<P> {
         }
     }
 
+    /// Adds `distance_ms` to the latency between a machine and all others, in each direction.
+    pub(crate) fn move_away(&mut self, id: NodeId, distance_ms: u64) {
+        for other in self.ids().filter(|other| *other != id) {
+            for (at, peer) in [(id, other), (other, id)] {
+                self.machine(at).link.distances_ms.insert(peer, distance_ms);
+            }
+        }
+    }
+
     /// Restarts a node without its data.
     pub(crate) fn wipe(&mut self, id: NodeId) {
         self.set_connected(id, false);
@@ -151,6 +164,7 @@ impl<P: Policy> World<P> {
             subject: (node, partition, request.command.is_write()),
             started_ms: self.now_ms,
             ended: None,
+            found_nothing: false,
         });
         let id = RequestId(index as u64);
         self.machine(node).requests.push((id, request));
@@ -190,16 +204,21 @@ impl<P: Policy> World<P> {
                     if is_connected && self.machine(to).is_connected {
                         let size = postcard::experimental::serialized_size(&message);
                         let bytes = FRAME_BYTES + size.expect("messages serialise") as u64;
-                        let follows_large = message.follows_large_messages();
                         self.count(&message, bytes);
-                        self.machine(to)
-                            .link
-                            .send(id, (bytes, message), follows_large);
+                        let frame = Frame {
+                            bytes,
+                            follows_large: message.follows_large_messages(),
+                            expires_ms: message.expires().then_some(now_ms + TIMEOUT_MS),
+                            message,
+                        };
+                        self.machine(to).link.send(id, frame);
                     }
                 }
                 NodeOutput::Reply { request, result } => {
                     let call = &mut self.calls[request.0 as usize];
                     assert!(call.ended.is_none(), "{request} has two replies");
+                    call.found_nothing =
+                        matches!(&result, Ok(Outcome::Read { cell, .. }) if !cell.is_visible());
                     call.ended = Some((now_ms, result.map(drop)));
                 }
             }
