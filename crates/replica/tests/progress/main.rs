@@ -216,13 +216,7 @@ fn forwarded_reads_that_query_replicas_start_at_the_pace_of_their_replies() {
 
 #[test]
 fn node_forwards_no_more_reads_than_replies_can_return() {
-    assert_all_pass([
-        Plan::draw(Store::Causal, 10_867),
-        Plan {
-            seed: 1_229,
-            ..Plan::draw(Store::Timestamped, 1_227)
-        },
-    ]);
+    assert_all_pass([10_867, 118].map(|seed| Plan::draw(Store::Causal, seed)));
 }
 
 #[test]
