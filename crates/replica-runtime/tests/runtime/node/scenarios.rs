@@ -80,7 +80,11 @@ fn timestamped_store_orders_writes_by_their_timestamps() {
 #[test]
 fn timestamped_store_survives_failures() {
     play::<Timestamped>(3, &scenarios::timestamps_and_a_failure());
-    play::<Timestamped>(4, &scenarios::timestamps_of_half_the_nodes());
+    let of_half = scenarios::timestamps_of_half_the_nodes();
+    play_with::<Timestamped>(4, &of_half, |nodes, builder| {
+        let builder = builder.replication_factor(nodes);
+        builder.configure(|config| config.write_quorum = 2)
+    });
     play::<Timestamped>(5, &scenarios::timestamps_on_two_sides());
 }
 
