@@ -29,7 +29,8 @@ pub(super) struct Mints {
     names: BTreeMap<(Bytes, Bytes), u32>,
     events: BTreeMap<u32, Vec<Mint>>,
     deletes: BTreeMap<Dot, Timestamp>,
-    /// The events that a sole replica replaced in the input that issued them, with that moment.
+    /// The events that were replaced in the input that issued them, with that moment, unless a
+    /// message of that input shows them.
     unseen: BTreeMap<Dot, u64>,
     /// How many events of each identity were looked at.
     seen: BTreeMap<(PartitionId, ReplicaId), u64>,
@@ -101,9 +102,7 @@ impl Mints {
                 let written = replica.map().get(key).and_then(|c| P::written(c, dot));
                 let written = written.or_else(|| sent(outputs, key, dot));
                 let Some((timestamp, value)) = written else {
-                    if node.owners(partition).len() == 1 {
-                        self.unseen.insert(dot, at_ms);
-                    }
+                    self.unseen.insert(dot, at_ms);
                     continue;
                 };
                 let Some(value) = value else {
