@@ -36,7 +36,7 @@ fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
 #[test]
 fn first_seeds_of_every_feature_pass() {
     for feature in Feature::ALL {
-        run_seeds(*feature, sample(1..2, 1..5));
+        run_seeds(*feature, sample(1..2, 1..9));
     }
 }
 
