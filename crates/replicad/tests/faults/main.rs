@@ -61,9 +61,13 @@ use replica::{ClockKind, Config};
 use rounds::play;
 use scenarios::{play_on_processes, play_with};
 use stores::{
-    empty_node_catches_up_under_writes, gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
+    crowd_is_not_refused_and_hides_no_confirmed_write, empty_node_catches_up_under_writes,
+    gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
     overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
-    slow_node_fails_no_request_through_the_others, stores, upgrade_of_stores_loses_nothing,
+    slow_node_fails_no_request_through_the_others, slow_writer_of_a_busy_key_completes_its_writes,
+    small_requests_succeed_soon_after_the_links_narrow,
+    small_writes_succeed_beside_an_overload_with_larger_ones, stores,
+    upgrade_of_stores_loses_nothing,
 };
 use system_tests::scenario::config;
 use system_tests::scenarios as data;
@@ -115,6 +119,10 @@ const LONG: &[(&str, fn())] = tests![
     slow_node_fails_no_request_through_the_others,
     empty_node_catches_up_under_writes,
     pipelining_client_outlasts_a_stall,
+    crowd_is_not_refused_and_hides_no_confirmed_write,
+    slow_writer_of_a_busy_key_completes_its_writes,
+    small_requests_succeed_soon_after_the_links_narrow,
+    small_writes_succeed_beside_an_overload_with_larger_ones,
     upgrade_of_stores_loses_nothing,
     gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
 ];

@@ -6,6 +6,7 @@
 mod catch_up;
 mod checks;
 mod cluster;
+mod fairness;
 mod history;
 mod load;
 mod members;
@@ -28,6 +29,12 @@ use crate::world::lock;
 use messages::Store;
 
 pub(crate) use catch_up::empty_node_catches_up_under_writes;
+pub(crate) use fairness::{
+    crowd_is_not_refused_and_hides_no_confirmed_write,
+    slow_writer_of_a_busy_key_completes_its_writes,
+    small_requests_succeed_soon_after_the_links_narrow,
+    small_writes_succeed_beside_an_overload_with_larger_ones,
+};
 pub(crate) use members::gossip_cluster_forms_heals_and_outlasts_all_its_nodes;
 pub(crate) use progress::{
     overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
