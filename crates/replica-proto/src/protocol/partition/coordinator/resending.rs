@@ -5,7 +5,7 @@ use crdt::causal::{CausalContext, Dot};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::sending::send;
+use super::sending::{send, whole_value};
 use super::sloppy;
 use super::state::{Attempt, CatchUp, PendingWrite, Writes};
 use crate::api::{Level, NodeId, Policy, RequestError};
@@ -141,16 +141,4 @@ fn original<C>(attempt: &Attempt<C>) -> Option<Update<C>> {
         listing: attempt.original.clone()?,
         requires: None,
     })
-}
-
-/// Returns the current state of `key`, which includes the event `dot`.
-pub(super) fn whole_value<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> Update<P::Cell> {
-    let replica = cx.local.replica();
-    // Another writer's event may be known only for this key, or may be lost.
-    let written = (dot.replica == replica.id()).then(|| replica.list_written(key.clone(), dot));
-    Update::whole(
-        written
-            .flatten()
-            .unwrap_or_else(|| replica.list_known(key.clone())),
-    )
 }

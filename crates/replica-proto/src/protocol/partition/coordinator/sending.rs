@@ -1,6 +1,7 @@
 //! Sending a write to the other replicas: as the key's whole value, or as only the change of a
 //! large value with concurrent writes.
 
+use bytes::Bytes;
 use crdt::causal::Dot;
 use std::sync::Arc;
 
@@ -72,4 +73,16 @@ pub(super) fn send<P: Policy>(
         },
     };
     cx.send(to, message);
+}
+
+/// Returns the current state of `key`, which includes the event `dot`.
+pub(super) fn whole_value<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> Update<P::Cell> {
+    let replica = cx.local.replica();
+    // Another writer's event may be known only for this key, or may be lost.
+    let written = (dot.replica == replica.id()).then(|| replica.list_written(key.clone(), dot));
+    Update::whole(
+        written
+            .flatten()
+            .unwrap_or_else(|| replica.list_known(key.clone())),
+    )
 }

@@ -9,8 +9,7 @@ use crdt::causal::Dot;
 use crdt::store::Listing;
 use std::sync::Arc;
 
-use super::resending::whole_value;
-use super::sending::broadcast;
+use super::sending::{broadcast, whole_value};
 use super::state::{Attempt, Coordinator, NewWrite, PendingRead, PendingReads, Timer, Writes};
 use crate::api::{ClockKind, Level, NodeId, Policy};
 use crate::protocol::HintMessage;
