@@ -128,7 +128,11 @@ pub(crate) fn small_requests_succeed_soon_after_the_links_narrow() {
         let crowd = |_: GoesOn<'_>| writes.pipeline(&cluster, 200, |_| Instant::now() < end);
         let (_, recovery) = beside(crowd, || {
             sleep(TIMEOUT);
-            cluster.network.limit_all(Some(4));
+            for node in shape.ids() {
+                // This empties the queue, in which a packet larger than the new bucket would stay.
+                cluster.network.limit(node, None);
+                cluster.network.limit(node, Some(4));
+            }
             time_to_recover(&cluster, &shape.ids().collect::<Vec<_>>())
         });
         report(&format!("recovered in {recovery:.1?}"));
