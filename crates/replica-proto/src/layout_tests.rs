@@ -6,7 +6,7 @@ mod layers;
 #[test]
 fn modules_import_only_from_lower_modules() {
     let order = [
-        "api", "storage", "layout", "policies", "protocol", "internal",
+        "api", "members", "storage", "layout", "policies", "protocol", "internal",
     ];
     layers::assert_layers("", &order);
 }

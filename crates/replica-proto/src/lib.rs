@@ -9,6 +9,8 @@ pub mod internal;
 pub mod layout;
 #[cfg(test)]
 mod layout_tests;
+#[doc(hidden)]
+pub mod members;
 pub mod policies;
 pub mod protocol;
 pub mod storage;

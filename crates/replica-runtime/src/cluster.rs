@@ -3,7 +3,6 @@
 mod formation;
 mod id;
 mod invitation;
-pub(crate) mod members;
 mod seed;
 mod terms;
 mod wire_version;
@@ -12,6 +11,6 @@ pub use formation::{ClusterStanding, Offer};
 pub(crate) use formation::{Formation, Step};
 pub use id::{ClusterId, ParseClusterIdError};
 pub use invitation::{Invitation, JoinError};
-pub(crate) use seed::{Seed, is_address};
+pub(crate) use seed::Seed;
 pub use terms::{ConflictPolicy, StoreTerms, TermsDifference};
 pub use wire_version::{WIRE_VERSION, WireMismatch};

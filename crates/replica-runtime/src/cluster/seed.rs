@@ -3,9 +3,6 @@
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The longest `host:port` address.
-const MAX_ADDRESS_BYTES: usize = 260;
-
 /// A gossip node's reply to the question of who it is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Seed {
@@ -14,9 +11,4 @@ pub(crate) struct Seed {
     pub(crate) address: String,
     /// The ID of the node that asks, if this one is, or is connected to, another process with that ID.
     pub(crate) twin: Option<NodeId>,
-}
-
-/// Returns whether a peer's text is safe to keep and to log as an address.
-pub(crate) fn is_address(text: &str) -> bool {
-    text.len() <= MAX_ADDRESS_BYTES && !text.contains(char::is_control)
 }

@@ -8,6 +8,7 @@ mod syncing;
 
 use crdt::causal::CausalContext;
 use replica::{Config, NodeId};
+use replica_proto::members::{self, is_address};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use super::changes::{Changes, Cursor, Page};
 use super::identity::Stamp;
 use super::members::{Roster, Rosters};
 use super::service::NOTICE;
-use crate::cluster::{Seed, is_address, members};
+use crate::cluster::Seed;
 use crate::host::{Control, Host};
 use crate::net::Frame;
 use crate::system::lock;

@@ -4,6 +4,7 @@
 //! certificate and the cluster name, sends one reply, and closes the connection.
 
 use replica::NodeId;
+use replica_proto::members::is_address;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::time;
@@ -14,7 +15,7 @@ use super::joining::{self, ANY_MEMBER, Reply};
 use super::protocol::Lane;
 use super::shared::Shared;
 use super::stream::connect_to_one;
-use crate::cluster::{Seed, is_address};
+use crate::cluster::Seed;
 
 /// What a gossip node needs from its TCP transport besides links.
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 use crdt::causal::CausalContext;
 use replica::NodeId;
 use replica::api::MAX_NODES;
+use replica_proto::members::{Link, Members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use super::syncing::Syncing;
 use super::{Notice, Outbox};
 use crate::cluster::Seed;
-use crate::cluster::members::{Link, Members};
 use crate::host::{Control, Host, Signal};
 use crate::net::tcp::Finder;
 use crate::node::identity::Mismatch;

@@ -5,11 +5,11 @@
 
 use crdt::causal::CausalContext;
 use replica::NodeId;
+use replica_proto::members::Source;
 use std::collections::BTreeMap;
 
 use super::gossip::Local;
 use super::{Notice, Outbox};
-use crate::cluster::members::Source;
 use crate::system::random;
 
 /// The ticks between two requests for a peer's events.

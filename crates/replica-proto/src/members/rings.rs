@@ -5,8 +5,9 @@
 //! between nodes are as short as in a random graph. See Law and Siu, *Distributed Construction of
 //! Random Expander Networks*, 2003.
 
-use replica::NodeId;
 use std::collections::BTreeSet;
+
+use crate::api::NodeId;
 
 /// A node has two links for each ring.
 const RINGS: u64 = 4;

@@ -4,10 +4,10 @@ mod world;
 
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
-use replica::NodeId;
 
 use super::list::MOST_LOST;
 use super::{Link, Members, Message, Source};
+use crate::api::NodeId;
 use world::{World, ordered};
 
 fn seeds(default: &str) -> std::ops::Range<u64> {

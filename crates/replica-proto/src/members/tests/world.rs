@@ -2,10 +2,10 @@
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
-use replica::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::members::{Link, Members, Message};
+use crate::api::NodeId;
+use crate::members::{Link, Members, Message};
 
 pub(super) const STEP_MS: u64 = 100;
 

@@ -1,11 +1,10 @@
 //! The replicated list of members, and this node's verdicts on them.
 
-use replica::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rings::mix;
-use crate::cluster::is_address;
+use crate::api::NodeId;
 
 /// How long a member may be suspected before it counts as down.
 const DOWN_MS: u64 = 7_000;
@@ -19,13 +18,16 @@ pub(super) const MOST_LOST: usize = 1_024;
 /// The most records. Further members are ignored.
 const MOST_RECORDS: usize = 16_384;
 
+/// The longest `host:port` address.
+const MAX_ADDRESS_BYTES: usize = 260;
+
 const BUCKETS: usize = 32;
 
 /// For each part of the IDs, a hash of the records that are alive.
 pub(super) type Buckets = [u32; BUCKETS];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum State {
+pub enum State {
     Alive,
     Suspect,
     Left,
@@ -34,7 +36,7 @@ pub(crate) enum State {
 /// What the cluster knows about one node. The greater of two records wins, so the order of the
 /// fields matters.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub struct Record {
     /// Only the node itself raises it.
     pub(super) version: u64,
     pub(super) state: State,
@@ -274,6 +276,11 @@ impl List {
             Verdict::Departed => Some(&mut self.departed),
         }
     }
+}
+
+/// Returns whether a peer's text is safe to keep and to log as an address.
+pub fn is_address(text: &str) -> bool {
+    text.len() <= MAX_ADDRESS_BYTES && !text.contains(char::is_control)
 }
 
 const fn bucket(id: NodeId) -> usize {

@@ -14,10 +14,11 @@ mod rings;
 #[cfg(test)]
 mod tests;
 
-use replica::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+use crate::api::NodeId;
+pub use list::is_address;
 use list::{Buckets, List, Merge, Record, State};
 use rings::mix;
 
@@ -56,7 +57,7 @@ const MOST_RIVALRIES: u32 = 3;
 
 /// A message between two linked members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Message {
+pub enum Message {
     /// A hash of the sender's list. A receiver with another list replies with `Buckets`.
     Digest(u32),
     /// Hashes of the parts of the sender's list. The receiver sends the parts that differ, and its
@@ -70,7 +71,7 @@ pub(crate) enum Message {
 
 /// What is known about the other end of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Link {
+pub enum Link {
     /// The peer has sent no message yet. It may be loading its data.
     New,
     Member,
@@ -78,7 +79,7 @@ pub(crate) enum Link {
 
 /// Where a node that has not synced yet finds the cluster's data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     Unknown,
     /// Any of these peers.
     Members(Vec<NodeId>),
@@ -91,7 +92,7 @@ pub(crate) enum Source {
 /// The driver calls [`handle_tick`](Self::handle_tick) about ten times a second. After any input,
 /// it sends the [messages](Self::take_messages).
 #[derive(Debug)]
-pub(crate) struct Members {
+pub struct Members {
     own: NodeId,
     record: Record,
     list: List,
@@ -134,7 +135,7 @@ struct Watch {
 
 impl Members {
     /// Starts with a list of only this node. A wrong `unix_ms` merely costs a round trip.
-    pub(crate) fn new(own: NodeId, address: Option<String>, unix_ms: u64, random: u64) -> Self {
+    pub fn new(own: NodeId, address: Option<String>, unix_ms: u64, random: u64) -> Self {
         let record = Record {
             version: unix_ms,
             state: State::Alive,
@@ -164,32 +165,32 @@ impl Members {
         members
     }
 
-    pub(crate) const fn own(&self) -> NodeId {
+    pub const fn own(&self) -> NodeId {
         self.own
     }
 
-    pub(crate) fn address(&self) -> Option<&str> {
+    pub fn address(&self) -> Option<&str> {
         self.record.address.as_deref()
     }
 
     /// Returns a number that changes whenever [`members`](Self::members) does.
-    pub(crate) const fn revision(&self) -> u64 {
+    pub const fn revision(&self) -> u64 {
         self.list.revision()
     }
 
     /// Iterates over the members that are not down, including this node, with their addresses.
-    pub(crate) fn members(&self) -> impl Iterator<Item = (NodeId, Option<&str>)> {
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, Option<&str>)> {
         let members = self.list.members();
         members.map(|(id, record)| (id, record.address.as_deref()))
     }
 
     /// Iterates over the former members that have announced their departure.
-    pub(crate) fn departed(&self) -> impl Iterator<Item = NodeId> {
+    pub fn departed(&self) -> impl Iterator<Item = NodeId> {
         self.list.departed()
     }
 
     /// Returns the nodes that the transport must dial, with their addresses.
-    pub(crate) fn dialled(&self) -> Vec<(NodeId, Option<String>)> {
+    pub fn dialled(&self) -> Vec<(NodeId, Option<String>)> {
         let address = |id| self.list.get(id).and_then(|it| it.address.clone());
         let watched = self.watched.keys();
         let watched = watched.filter(|id| !self.contacts.contains_key(id));
@@ -201,7 +202,7 @@ impl Members {
     }
 
     /// Returns whether another running process has this node's ID.
-    pub(crate) const fn has_twin(&self) -> bool {
+    pub const fn has_twin(&self) -> bool {
         self.rivalries >= MOST_RIVALRIES
     }
 
@@ -209,7 +210,7 @@ impl Members {
     ///
     /// A peer that has not synced may be as empty as this node. It serves only if no member has
     /// synced, as in a new cluster or after all nodes have restarted.
-    pub(crate) fn source(&self) -> Source {
+    pub fn source(&self) -> Source {
         let has_synced = |id: &NodeId| self.list.get(*id).is_some_and(|it| it.has_synced);
         let synced: Vec<NodeId> = self.linked_members().filter(has_synced).collect();
         if !synced.is_empty() {
@@ -232,7 +233,7 @@ impl Members {
 
     /// Returns whether a member has synced, or a linked node has yet to send its record. The latter
     /// may be loading the cluster's data.
-    pub(crate) fn may_know_of_data(&self) -> bool {
+    pub fn may_know_of_data(&self) -> bool {
         self.links.values().any(|it| *it == Link::New) || self.has_synced_member()
     }
 
@@ -240,12 +241,12 @@ impl Members {
         self.list.members().any(|(_, it)| it.has_synced)
     }
 
-    pub(crate) fn take_messages(&mut self) -> Vec<(NodeId, Message)> {
+    pub fn take_messages(&mut self) -> Vec<(NodeId, Message)> {
         std::mem::take(&mut self.messages)
     }
 
     /// Records that a link has opened, has shown its kind, or has closed (`None`).
-    pub(crate) fn handle_link(&mut self, peer: NodeId, link: Option<Link>) {
+    pub fn handle_link(&mut self, peer: NodeId, link: Option<Link>) {
         let Some(link) = link else {
             self.links.remove(&peer);
             return;
@@ -261,7 +262,7 @@ impl Members {
     }
 
     /// Records a node that a seed has named, which may be this node.
-    pub(crate) fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
+    pub fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
         self.contacted_ms.get_or_insert(self.now_ms);
         self.is_own_seed |= node == self.own;
         if !self.list.is_alive(node) {
@@ -271,7 +272,7 @@ impl Members {
         }
     }
 
-    pub(crate) fn handle_message(&mut self, from: NodeId, message: Message) {
+    pub fn handle_message(&mut self, from: NodeId, message: Message) {
         match message {
             Message::Digest(digest) if digest == self.list.digest() => {}
             Message::Digest(_) => self.send_buckets(from, true),
@@ -289,7 +290,7 @@ impl Members {
     }
 
     /// Runs the timers. `elapsed_ms` is the time since [`new`](Self::new).
-    pub(crate) fn handle_tick(&mut self, elapsed_ms: u64) {
+    pub fn handle_tick(&mut self, elapsed_ms: u64) {
         self.now_ms += (elapsed_ms - self.ticked_ms).min(LONGEST_STEP_MS);
         self.ticked_ms = elapsed_ms;
         let now_ms = self.now_ms;
@@ -320,19 +321,19 @@ impl Members {
         }
     }
 
-    pub(crate) fn set_address(&mut self, address: String) {
+    pub fn set_address(&mut self, address: String) {
         self.record.address = Some(address);
         self.raise_above(self.record.version);
     }
 
     /// Tells the others that this node has the cluster's data.
-    pub(crate) fn set_synced(&mut self) {
+    pub fn set_synced(&mut self) {
         self.record.has_synced = true;
         self.raise_above(self.record.version);
     }
 
     /// Continues under another ID, and leaves the previous one to the [twin](Self::has_twin).
-    pub(crate) fn rename(&mut self, own: NodeId) {
+    pub fn rename(&mut self, own: NodeId) {
         self.list.remove(self.own);
         self.own = own;
         self.rivalries = 0;
@@ -342,7 +343,7 @@ impl Members {
     }
 
     /// Announces this node's departure.
-    pub(crate) fn leave(&mut self) {
+    pub fn leave(&mut self) {
         self.record.state = State::Left;
         self.raise_above(self.record.version);
         self.pass_on_news();
