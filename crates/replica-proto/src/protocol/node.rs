@@ -12,6 +12,7 @@ mod history;
 mod layouts;
 mod leaving;
 mod message;
+mod outbox;
 pub(crate) mod replication;
 mod routing;
 mod serving;
@@ -29,7 +30,7 @@ use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;
 use fetch_window::FetchWindow;
-use flow::{Charge, Links, Queue, Windows};
+use flow::{Charge, Flow, Queue};
 pub use flow::{Patience, Pressure, Signal, Size};
 use forwarding::Forwards;
 pub use history::HistoryMessage;
@@ -37,6 +38,7 @@ pub(crate) use history::Source;
 use history::{Baselines, Histories};
 use layouts::Layouts;
 pub use message::{Header, MessageOf, NodeMessage};
+use outbox::Outbox;
 use routing::Waiting;
 use serving::{Asked, Serving};
 pub use starting::Start;
@@ -92,10 +94,9 @@ pub struct Node<P: Policy = Lww> {
     histories: Histories,
     baselines: Baselines,
     window: FetchWindow,
-    links: Links<P>,
-    /// The room for the requests that the partitions coordinate.
-    windows: Windows,
-    queue: Queue<P::Write>,
+    flow: Flow,
+    queue: Queue,
+    outbox: Outbox<P>,
     /// The stand-in's messages to other nodes.
     hints: Vec<NodeOutput<P>>,
     /// The origin of each request that a local partition coordinates, and the room that it holds.
@@ -215,7 +216,8 @@ impl<P: Policy> Node<P> {
             self.stand_in.deadline(),
             self.waiting.due_ms,
             self.queue.due_ms,
-            self.links.due_ms(),
+            self.flow.links.due_ms,
+            self.outbox.due_ms,
             self.agent().and_then(|agent| agent.deadline()),
             self.layouts
                 .as_ref()
@@ -270,7 +272,12 @@ impl<P: Policy> Node<P> {
         let first = outputs.len();
         let mut produced = std::mem::take(&mut self.produced);
         self.take_full_outputs(&mut produced);
-        self.links.pass(&mut produced, self.now.elapsed_ms, outputs);
+        self.outbox.pass(
+            &mut self.flow.links,
+            &mut produced,
+            self.now.elapsed_ms,
+            outputs,
+        );
         produced.shrink_to(KEPT_OUTPUTS);
         self.produced = produced;
         self.abbreviate(&mut outputs[first..]);
@@ -354,9 +361,7 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         self.now = now;
-        if !matches!(message, NodeMessage::Signal(_)) {
-            self.links.note_message(from);
-        }
+        self.flow.links.note_message(from);
         if !self.expand(from, &mut message) {
             return;
         }
@@ -379,14 +384,14 @@ impl<P: Policy> Node<P> {
             NodeMessage::Life { number, life } => {
                 let next = self
                     .forwards
-                    .note_epoch(from, number, life, &self.config, now);
+                    .note_epoch(from, number, life, &mut self.flow, now);
                 self.send_forward(next, now);
                 self.release_any(now);
             }
             NodeMessage::Answer { number, result } => {
                 let next = self
                     .forwards
-                    .note_answer(from, number, result, &self.config, now);
+                    .note_answer(from, number, result, &mut self.flow, now);
                 self.send_forward(next, now);
                 self.release_any(now);
                 self.start_queued(now);
@@ -406,8 +411,10 @@ impl<P: Policy> Node<P> {
     /// Call this at the time that [`deadline`](Self::deadline) returns.
     pub fn handle_timeout(&mut self, now: Now) {
         self.now = now;
-        self.links.handle_timeout(now.elapsed_ms, &mut self.outputs);
-        let unacknowledged = self.links.unacknowledged(now.elapsed_ms);
+        // The collected pushes go out with the next outputs.
+        self.outbox.due_ms.take_if(|ms| *ms <= now.elapsed_ms);
+        self.flow.links.handle_timeout(now.elapsed_ms);
+        let unacknowledged = self.flow.links.unacknowledged(now.elapsed_ms);
         for partition in self.partitions.values_mut() {
             if now.has_reached(partition.deadline()) {
                 partition.set_unacknowledged(&unacknowledged);
@@ -415,7 +422,7 @@ impl<P: Policy> Node<P> {
             }
         }
         self.stand_in.handle_timeout(now);
-        for next in self.forwards.expire(&unacknowledged, &self.config, now) {
+        for next in self.forwards.expire(&unacknowledged, &mut self.flow, now) {
             self.send_forward(Some(next), now);
         }
         self.handle_layout_timeout(now);
@@ -431,9 +438,11 @@ impl<P: Policy> Node<P> {
         self.now = now;
         self.forwards.set_reachable(node, reachable);
         self.baselines.forget(node);
-        self.links.reset(node);
+        // A connection that opens or closes loses the messages in flight.
+        self.flow.links.retain(&|peer| peer != node);
+        self.outbox.retain(&|peer| peer != node);
         if reachable {
-            self.links.greet(node, now.elapsed_ms, &mut self.outputs);
+            self.flow.links.probe(node, now.elapsed_ms);
         }
         if !reachable {
             self.note_farewell(node);
@@ -454,7 +463,7 @@ impl<P: Policy> Node<P> {
     /// them. Suspicion never causes a request to fail. It is tracked separately from the
     /// reachability that [`handle_reachable`](Self::handle_reachable) reports.
     pub fn handle_suspected(&mut self, node: NodeId, suspected: bool) {
-        self.forwards.set_suspected(node, suspected);
+        self.forwards.set_suspected(node, suspected, &mut self.flow);
         for partition in self.partitions.values_mut() {
             partition.handle_suspected(node, suspected);
         }
@@ -469,7 +478,8 @@ impl<P: Policy> Node<P> {
         // A late message may have brought back the state of any former peer.
         let partition = self.partitions.values().next();
         if let Some(partition) = partition.filter(|_| !is_peer && self.config.gossip.is_some()) {
-            self.links.retain(|peer| partition.has_peer(peer));
+            self.flow.links.retain(&|peer| partition.has_peer(peer));
+            self.outbox.retain(&|peer| partition.has_peer(peer));
             self.baselines.retain(|peer| partition.has_peer(peer));
             // A gossip node forwards nothing.
             self.forwards.forget_replicas();
@@ -506,8 +516,9 @@ impl<P: Policy> Node<P> {
     fn end_request(&mut self, id: RequestId, is_success: bool) -> Option<Origin> {
         let (origin, charge) = self.origins.remove(&id)?;
         if let Some(charge) = charge {
-            self.windows
-                .free(charge, is_success, &self.config, self.now.elapsed_ms);
+            self.flow
+                .windows
+                .free(charge, is_success, self.now.elapsed_ms);
         }
         Some(origin)
     }

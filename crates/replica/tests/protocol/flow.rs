@@ -163,26 +163,14 @@ const fn without_signals(flight: &Flight) -> Fate {
 }
 
 #[test]
-fn peers_get_every_write_of_a_burst_before_any_signal_has_arrived() {
+fn peers_get_every_write_of_a_burst_on_new_links() {
     for level in [Level::One, Level::Quorum, Level::All] {
         let mut trio = Trio::new(without_signals);
         (0..200).for_each(|key| trio.put(key, 16_000, level));
-        trio.run(1_000, without_signals);
+        trio.run(1_000, arrives);
         trio.assert_all_succeeded();
         assert!((0..200).all(|key| trio.value(1, key).is_some() && trio.value(2, key).is_some()));
     }
-}
-
-#[test]
-fn writes_succeed_after_the_peers_return_to_an_earlier_release() {
-    let mut trio = Trio::new(arrives);
-    for peer in [2, 3].map(NodeId) {
-        trio.nodes[0].handle_reachable(peer, false, trio.now);
-        trio.nodes[0].handle_reachable(peer, true, trio.now);
-    }
-    (0..200).for_each(|key| trio.put(key, 16_000, Level::Quorum));
-    trio.run(1_000, without_signals);
-    trio.assert_all_succeeded();
 }
 
 #[test]

@@ -19,8 +19,8 @@ struct Pair<P: Policy> {
 }
 
 impl<P: Policy> Pair<P> {
-    /// Connects two nodes. If the link `loses_signals`, it stays in its first state.
-    fn new(partitions: u32, loses_signals: bool) -> Self {
+    /// Connects two nodes.
+    fn new(partitions: u32) -> Self {
         let now = Now::default();
         let open = |(id, peer)| {
             let mut config = Config::new(NodeId(id), 2);
@@ -40,8 +40,6 @@ impl<P: Policy> Pair<P> {
         (0..2).for_each(|node| pair.take_outputs(node));
         for _ in 0..10 {
             pair.tick();
-            let is_signal = |it: &Flight<P>| matches!(it.2, NodeMessage::Signal(_));
-            pair.flights.retain(|it| !(loses_signals && is_signal(it)));
             pair.deliver();
         }
         pair
@@ -114,7 +112,7 @@ impl Pair<Lww> {
 
 #[test]
 fn first_push_goes_at_once_and_later_ones_share_a_message() {
-    let mut pair = Pair::new(1, false);
+    let mut pair = Pair::new(1);
     (0..10).for_each(|key| pair.put(0, key, 64));
     assert_eq!(pair.keys_in_flight(), [1]);
     pair.tick();
@@ -126,7 +124,7 @@ fn first_push_goes_at_once_and_later_ones_share_a_message() {
 fn overwritten_values_are_left_out_and_leave_no_gap() {
     let small = [(3, 1), (100, 64), (1_000, 64), (5_000, 64), (50, 20_000)];
     for (writes, bytes) in small.into_iter().chain([(50, 100_000)]) {
-        let mut pair = Pair::new(1, false);
+        let mut pair = Pair::new(1);
         (0..writes).for_each(|_| pair.put(0, 0, bytes));
         pair.tick();
         let values: usize = pair.keys_in_flight().iter().sum();
@@ -138,7 +136,7 @@ fn overwritten_values_are_left_out_and_leave_no_gap() {
 #[test]
 fn batch_is_bounded_in_keys_and_bytes() {
     for (bytes, expected) in [(1, vec![1, 64, 35]), (5_000, vec![1, 3, 3])] {
-        let mut pair = Pair::new(1, false);
+        let mut pair = Pair::new(1);
         (0..expected.iter().sum()).for_each(|key| pair.put(0, key, bytes));
         pair.tick();
         assert_eq!(pair.keys_in_flight(), expected);
@@ -147,7 +145,7 @@ fn batch_is_bounded_in_keys_and_bytes() {
 
 #[test]
 fn peer_without_room_gets_only_the_latest_value() {
-    let mut pair = Pair::new(1, false);
+    let mut pair = Pair::new(1);
     pair.put(0, 0, 40_000);
     for _ in 0..500 {
         pair.tick();
@@ -162,7 +160,7 @@ fn peer_without_room_gets_only_the_latest_value() {
 
 #[test]
 fn nodes_that_react_to_each_other_never_wait() {
-    let mut pair = Pair::new(1, false);
+    let mut pair = Pair::new(1);
     for key in 0..10 {
         pair.put(key % 2, key, 64);
         assert_eq!(pair.keys_in_flight(), [1]);
@@ -171,27 +169,19 @@ fn nodes_that_react_to_each_other_never_wait() {
 }
 
 #[test]
-fn peer_that_has_sent_no_signal_gets_every_push_alone_and_at_once() {
-    let mut pair = Pair::new(1, true);
-    (0..10).for_each(|key| pair.put(0, key % 2, 64));
-    assert_eq!(pair.keys_in_flight(), [1; 10]);
-}
-
-#[test]
-fn other_messages_do_not_overtake_collected_pushes() {
-    let mut pair = Pair::new(1, false);
+fn awaited_write_precedes_the_collected_pushes_and_takes_them_along() {
+    let mut pair = Pair::new(1);
     (0..3).for_each(|key| pair.put(0, key, 64));
     pair.call(0, Command::put("k".into(), "v".into()), Level::All);
-    assert_eq!(pair.keys_in_flight(), [1, 2, 1]);
-    let (.., last) = pair.flights.last().expect("a message");
-    let last = last.envelope().map(|(_, it)| &it.message);
-    assert!(matches!(last, Some(Message::Write { .. })), "{last:?}");
+    assert_eq!(pair.keys_in_flight(), [1, 1, 2]);
+    let second = pair.flights[1].2.envelope().map(|(_, it)| &it.message);
+    assert!(matches!(second, Some(Message::Write { .. })), "{second:?}");
 }
 
 #[test]
 fn collected_push_does_not_take_the_room_of_a_request() {
     for bytes in [33_000, 40_000, 60_000] {
-        let mut pair = Pair::new(1, false);
+        let mut pair = Pair::new(1);
         pair.put(0, 0, 64);
         pair.put(0, 1, bytes);
         pair.call(0, Command::put("k".into(), "v".into()), Level::All);
@@ -204,7 +194,7 @@ fn collected_push_does_not_take_the_room_of_a_request() {
 
 #[test]
 fn large_push_is_not_postponed_by_small_ones_that_precede_requests() {
-    let mut pair = Pair::new(1, false);
+    let mut pair = Pair::new(1);
     pair.put(0, 0, 64);
     pair.put(0, 1, 100_000);
     // A driver handles the timers and all inputs before it takes the outputs.
@@ -220,7 +210,7 @@ fn large_push_is_not_postponed_by_small_ones_that_precede_requests() {
 
 #[test]
 fn batch_that_has_grown_large_delays_no_small_push() {
-    let mut pair = Pair::new(2, false);
+    let mut pair = Pair::new(2);
     let placement = pair.nodes[0].config().placement();
     let key_of = |partition| {
         let is_there =
@@ -239,7 +229,7 @@ fn batch_that_has_grown_large_delays_no_small_push() {
 
 #[test]
 fn node_that_shuts_down_keeps_no_push() {
-    let mut pair = Pair::new(1, false);
+    let mut pair = Pair::new(1);
     (0..3).for_each(|key| pair.put(0, key, 64));
     pair.nodes[0].handle_leave();
     pair.take_outputs(0);
@@ -250,7 +240,7 @@ fn node_that_shuts_down_keeps_no_push() {
 #[test]
 fn node_that_shuts_down_waits_until_its_pushes_have_room() {
     for (keys, bytes) in [(2, 500_000), (10, 10_000), (10, 100_000), (2_000, 64)] {
-        let mut pair = Pair::new(1, false);
+        let mut pair = Pair::new(1);
         (0..keys).for_each(|key| pair.put(0, key, bytes));
         assert!(!pair.nodes[0].is_awaited(), "it stays");
         pair.nodes[0].handle_leave();
@@ -270,7 +260,7 @@ fn node_that_shuts_down_waits_until_its_pushes_have_room() {
 
 #[test]
 fn node_that_shuts_down_waits_for_its_writes_with_idempotency_keys() {
-    let mut pair = Pair::<Lww>::new(1, false);
+    let mut pair = Pair::<Lww>::new(1);
     for id in 1..=10 {
         let put = Command::put(id.to_string().into(), vec![7; 10_000].into());
         let request = Request::new(put, Level::One).named(OperationId::new(id.into()));
@@ -285,7 +275,7 @@ fn node_that_shuts_down_waits_for_its_writes_with_idempotency_keys() {
 
 #[test]
 fn node_that_shuts_down_does_not_wait_for_a_stalled_peer() {
-    let mut pair = Pair::new(1, false);
+    let mut pair = Pair::new(1);
     (0..10).for_each(|key| pair.put(0, key, 10_000));
     pair.nodes[0].handle_leave();
     assert!(pair.nodes[0].is_awaited());
@@ -297,7 +287,7 @@ fn node_that_shuts_down_does_not_wait_for_a_stalled_peer() {
 
 #[test]
 fn push_whose_commit_has_failed_is_never_sent() {
-    let mut pair = Pair::new(1, false);
+    let mut pair = Pair::new(1);
     (0..2).for_each(|key| pair.put(0, key, 64));
     let error = StorageError::new("commit", "the disk has failed");
     pair.nodes[0].handle_storage_failure(PartitionId(0), &error, Vec::new());

@@ -25,7 +25,7 @@ impl<P: Policy> Node<P> {
     /// [`deadline`](Self::deadline). Only for `replica-runtime` and `replicad`.
     #[doc(hidden)]
     pub const fn collect_pushes(&mut self, is_collecting: bool) {
-        self.links.is_collecting = is_collecting;
+        self.outbox.is_collecting = is_collecting;
     }
 }
 

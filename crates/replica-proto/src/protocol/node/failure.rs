@@ -19,7 +19,9 @@ impl<P: Policy> Node<P> {
         error: &StorageError,
         dropped: Vec<NodeOutput<P>>,
     ) {
-        self.links.drop_held();
+        // The held messages may depend on the commit.
+        self.flow.links.drop_held();
+        self.outbox.retain(&|_| false);
         if let Some(failed) = self.partitions.get_mut(&partition) {
             failed.handle_storage_failure(error, &[]);
         }

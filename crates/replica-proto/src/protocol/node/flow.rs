@@ -1,34 +1,61 @@
 //! Flow control: a node keeps no more in flight than was acknowledged recently.
 //!
-//! That one rule is the [`Room`](room::Room). It applies in two places:
+//! That one rule is the [`Room`]. A request that meets a full link takes this path:
 //!
-//! - [`Links`] has a room for the bytes to each peer. The peer frees them by acknowledging a
-//!   [mark](signal) that follows them. A message without room is held for a while, and then dropped.
-//! - [`Windows`] has a room for the requests that wait for other nodes. Their replies free it. It
-//!   bounds what the links cannot see: later phases, large replies, and peers that acknowledge
-//!   nothing.
+//! 1. It states its [`Needs`] once, and [`Flow`] looks for room: on the [link] to each peer, which
+//!    the peer's acknowledgements free, and in a [window](windows), which the request's end frees.
+//! 2. Without room, it waits in the [`Queue`], where it has no effect. It starts when room is freed,
+//!    or is refused when too little of its time is left.
+//! 3. Its messages pass the [outbox](super::outbox), ahead of those that nobody awaits. A message to
+//!    a much slower peer waits there for a span, and is then dropped.
 //!
-//! Pushes that follow each other closely are [collected] before they take room.
-//!
-//! A request starts only when both have room for it ([`admission`](super::admission)). Until then it
-//! waits, unexecuted, in the [`Queue`]. `docs/internals/design/requests.md` gives the reasons.
+//! No code here depends on the policy, so a program does not compile it again.
+//! `docs/internals/design/flow-control.md` gives the reasons.
 
-mod collected;
-mod complaints;
+mod choice;
+mod demand;
 mod lane;
 mod link;
 mod links;
+mod parked;
 mod queue;
 mod room;
 mod signal;
-mod traffic;
 mod windows;
 
-pub(super) use links::{Links, SLOWER};
-pub(super) use queue::{LineId, Queue, Queued};
+use crate::api::{Config, Level, NodeId};
+pub(super) use demand::{Demand, Needs, Peers};
+pub(super) use lane::Traffic;
+pub(super) use link::Link;
+pub(super) use links::Links;
+pub(super) use parked::Parked;
 pub use queue::{Patience, Pressure};
-pub(super) use room::Rule;
+pub(super) use queue::{Queue, Ticket};
 pub use room::Size;
+pub(super) use room::{LEAST_BYTES, Room, Rule};
 pub use signal::Signal;
-pub(super) use traffic::HEADER_BYTES;
-pub(super) use windows::{Charge, WindowId, Windows};
+pub(super) use windows::Charge;
+use windows::Windows;
+
+/// The approximate size of a request or a write without its key and value.
+pub(super) const HEADER_BYTES: usize = 128;
+
+/// All the room that a node's requests can take.
+pub(super) struct Flow {
+    pub(super) links: Links,
+    pub(super) windows: Windows,
+    /// The links at which a waiting request of a level and a size has its turn.
+    turns: Vec<(NodeId, Level, Size)>,
+    own: NodeId,
+}
+
+impl Flow {
+    pub(super) fn new(config: &Config, random: u64) -> Self {
+        Self {
+            links: Links::new(config, random),
+            windows: Windows::new(config),
+            turns: Vec::new(),
+            own: config.node,
+        }
+    }
+}

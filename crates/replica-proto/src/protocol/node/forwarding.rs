@@ -1,19 +1,19 @@
 //! Forwarding requests to a replica. [`serving`](super::serving) is the replica's side.
 
+mod avoided;
 mod pending;
-mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::flow::{Charge, HEADER_BYTES, Rule, Size};
+use super::flow::{Charge, Flow, HEADER_BYTES, Size};
 use super::{Answer, MessageOf};
 use crate::api::panics::caught;
 use crate::api::{Config, NodeId, Outcome, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
 use crate::protocol::Now;
 use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
+use avoided::Avoided;
 use pending::Pending;
-use replicas::{Replicas, Stay};
 
 /// The latest reply makes up this part of the average size of a reply.
 const REPLY_SAMPLES: usize = 4;
@@ -28,7 +28,7 @@ pub(super) struct Forwards<P: Policy> {
     boot_id: u64,
     /// The forwarding epoch that each replica has reported.
     epochs: BTreeMap<NodeId, u64>,
-    pub(super) replicas: Replicas,
+    pub(super) avoided: Avoided,
     /// The nodes that are shutting down and have not been sent a farewell yet.
     farewells: BTreeSet<NodeId>,
     /// The moving average of the bytes in a reply to a read.
@@ -64,7 +64,7 @@ impl<P: Policy> Forwards<P> {
             next: random >> 1,
             boot_id: random.rotate_left(32) ^ 0x5851_f42d_4c95_7f2d,
             epochs: BTreeMap::new(),
-            replicas: Replicas::default(),
+            avoided: Avoided::default(),
             farewells: BTreeSet::new(),
             reply_bytes: 0,
             sent_again: 0,
@@ -81,22 +81,20 @@ impl<P: Policy> Forwards<P> {
             pending.is_cut |= pending.owners[pending.asked] == node;
         }
         if reachable {
-            self.replicas.unreachable.remove(&node);
-            self.replicas.forget_delays(node);
+            self.avoided.unreachable.remove(&node);
         } else {
-            self.replicas.unreachable.insert(node);
-            self.replicas.leaving.remove(&node);
+            self.avoided.unreachable.insert(node);
+            self.avoided.leaving.remove(&node);
             self.forget_epoch(node);
         }
     }
 
     pub(super) fn forget_replicas(&mut self) {
-        debug_assert!(self.pending.is_empty(), "a request still has its room");
-        self.replicas = Replicas::default();
+        self.avoided = Avoided::default();
     }
 
     pub(super) const fn unreachable(&self) -> &BTreeSet<NodeId> {
-        &self.replicas.unreachable
+        &self.avoided.unreachable
     }
 
     /// Returns whether a forwarded request for `key` has no reply yet.
@@ -121,12 +119,12 @@ impl<P: Policy> Forwards<P> {
         }
     }
 
-    pub(super) fn set_suspected(&mut self, node: NodeId, suspected: bool) {
+    pub(super) fn set_suspected(&mut self, node: NodeId, suspected: bool, flow: &mut Flow) {
         if suspected {
-            self.replicas.suspected.insert(node);
+            self.avoided.suspected.insert(node);
             self.forget_epoch(node);
-        } else if self.replicas.suspected.remove(&node) {
-            self.replicas.forget_delays(node);
+        } else if self.avoided.suspected.remove(&node) {
+            flow.forget_delays(node);
         }
     }
 
@@ -141,7 +139,7 @@ impl<P: Policy> Forwards<P> {
     /// Avoids a replica that is shutting down. It gets a farewell once it has replied to all
     /// requests.
     pub(super) fn note_leaving(&mut self, node: NodeId) {
-        self.replicas.leaving.insert(node);
+        self.avoided.leaving.insert(node);
         self.forget_epoch(node);
         self.farewells.insert(node);
     }
@@ -168,27 +166,14 @@ impl<P: Policy> Forwards<P> {
         self.pending.get(&number).map(|pending| pending.request)
     }
 
-    /// Returns the position of the most preferred of `owners` that makes progress.
-    pub(super) fn choose(
-        &self,
-        owners: &[NodeId],
-        size: Size,
-        config: &Config,
-        now_ms: u64,
-    ) -> usize {
-        self.replicas
-            .choose(owners.iter().copied(), size, config, now_ms)
-            .unwrap_or(0)
-    }
-
-    /// Forwards a request to the [chosen](Self::choose) owner.
+    /// Forwards a request to the [chosen](Avoided::choose) owner.
     pub(super) fn start(
         &mut self,
-        request: RequestId,
+        (request, forwarded): (RequestId, Request<P::Write>),
         partition: PartitionId,
         owners: Vec<NodeId>,
-        forwarded: Request<P::Write>,
         config: &Config,
+        flow: &mut Flow,
         now: Now,
     ) -> Option<Next<P>> {
         let limit = config.max_pending;
@@ -205,7 +190,9 @@ impl<P: Policy> Forwards<P> {
         let charged_bytes = HEADER_BYTES + forwarded.command.key().len() + bytes;
         let limit_ms = config.request_timeout_ms;
         let timeout_ms = forwarded.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
-        let asked = self.choose(&owners, Size::of(charged_bytes), config, now.elapsed_ms);
+        let asked = self
+            .avoided
+            .choose(&owners, Size::of(charged_bytes), flow, now.elapsed_ms);
         let number = self.next;
         self.next = self.next.wrapping_add(1);
         let epoch = self.epochs.get(&owners[asked]).copied();
@@ -215,15 +202,9 @@ impl<P: Policy> Forwards<P> {
             // Reads that are sent faster than their replies can return only time out at the replica.
             charge.bytes += self.reply_bytes;
         }
-        let mut stay = Stay {
-            charge,
-            share: None,
-            number,
-            since_ms: now.elapsed_ms,
-        };
-        self.replicas.begin(&mut stay);
+        flow.windows.take(&mut charge, now.elapsed_ms);
         let pending = Pending {
-            stay,
+            charge,
             request,
             epoch,
             partition,
@@ -251,7 +232,7 @@ impl<P: Policy> Forwards<P> {
         from: NodeId,
         number: u64,
         result: Answer<P>,
-        config: &Config,
+        flow: &mut Flow,
         now: Now,
     ) -> Option<Next<P>> {
         if let Ok(Outcome::Read { cell, .. }) = &result {
@@ -265,17 +246,14 @@ impl<P: Policy> Forwards<P> {
             ..
         }) = result
         {
-            let until_ms = now.elapsed_ms + Rule::new(config).span_ms;
-            self.replicas.note_congestion(from, until_ms);
+            flow.links.note_busy(from, now.elapsed_ms);
             is_refusal = pending.owners[pending.asked] != from
                 || (!pending.forwarded.command.is_write()
-                    && pending.has_alternative(&self.replicas, config, now.elapsed_ms));
+                    && pending.has_alternative(&self.avoided, flow, now.elapsed_ms));
         }
         if let Err(RequestError::Recovering { .. }) = result {
             // Each further value would take room on the link over which the replica catches up.
-            let timeout_ms = config.request_timeout_ms;
-            let until_ms = now.elapsed_ms + Rule::new(config).span_ms;
-            self.replicas.note_report(from, timeout_ms, until_ms);
+            flow.links.note_slowness(from, u64::MAX, now.elapsed_ms);
         }
         if is_refusal && pending.owners.get(pending.asked) != Some(&from) {
             // The request has already moved on to another replica.
@@ -284,12 +262,11 @@ impl<P: Policy> Forwards<P> {
         pending.has_moved |= matches!(result, Err(RequestError::Moving { .. }));
         if is_refusal && pending.refusals + 1 < pending.owners.len() {
             pending.refusals += 1;
-            pending.ask_next(&self.epochs, &mut self.replicas, config, now);
+            pending.ask_next(&self.epochs, &self.avoided, flow, now.elapsed_ms);
             return Some(pending.send(number, self.boot_id, now));
         }
         let mut pending = self.pending.remove(&number)?;
-        self.replicas
-            .end(pending.stay, result.is_ok(), config, now.elapsed_ms);
+        pending.end_stay(result.is_ok(), flow, now.elapsed_ms);
         if is_refusal && pending.has_moved && !pending.is_doubtful {
             let left_ms = pending.deadline_ms.saturating_sub(now.elapsed_ms);
             pending.forwarded.timeout_ms = Some(left_ms);
@@ -314,7 +291,7 @@ impl<P: Policy> Forwards<P> {
         from: NodeId,
         number: u64,
         epoch: u64,
-        config: &Config,
+        flow: &mut Flow,
         now: Now,
     ) -> Option<Next<P>> {
         // Without a pending request, the message may predate a restart of this node.
@@ -331,8 +308,7 @@ impl<P: Policy> Forwards<P> {
             return Some(pending.send(number, self.boot_id, now));
         }
         let pending = self.pending.remove(&number)?;
-        self.replicas
-            .end(pending.stay, false, config, now.elapsed_ms);
+        pending.end_stay(false, flow, now.elapsed_ms);
         let request = pending.request;
         let result = Err(RequestError::Unreachable {
             partition: pending.partition,
@@ -346,7 +322,7 @@ impl<P: Policy> Forwards<P> {
     pub(super) fn expire(
         &mut self,
         unacknowledged: &Unacknowledged,
-        config: &Config,
+        flow: &mut Flow,
         now: Now,
     ) -> Vec<Next<P>> {
         let mut next = Vec::new();
@@ -358,9 +334,9 @@ impl<P: Policy> Forwards<P> {
         let expired = expired.filter(|(_, p)| now_ms >= p.deadline_ms);
         let expired: Vec<u64> = expired.map(|(number, _)| *number).collect();
         for pending in expired.into_iter().filter_map(|n| self.pending.remove(&n)) {
-            self.replicas.end(pending.stay, false, config, now_ms);
+            pending.end_stay(false, flow, now_ms);
             let may_take_effect = pending.forwarded.command.is_write();
-            let is_cut_off = |owner: &NodeId| self.replicas.unreachable.contains(owner);
+            let is_cut_off = |owner: &NodeId| self.avoided.unreachable.contains(owner);
             let result = Err(if pending.owners.iter().all(is_cut_off) {
                 RequestError::Unreachable {
                     partition: pending.partition,
@@ -379,18 +355,18 @@ impl<P: Policy> Forwards<P> {
             });
         }
         for (number, pending) in &mut self.pending {
-            if !pending.take_due(&self.replicas, now_ms) {
+            if !pending.take_due(flow, now_ms) {
                 continue;
             }
             let replica = pending.owners[pending.asked];
             let delivery = unacknowledged.delivery(replica, pending.resending.sent_ms);
             let is_write = pending.forwarded.command.is_write();
-            if pending.is_copy_useless(delivery, &self.replicas, config, now_ms) {
+            if pending.is_copy_useless(delivery, &self.avoided, flow, now_ms) {
                 continue;
             } else if !is_write || pending.become_retry() {
                 pending.is_doubtful |= is_write;
                 pending.refusals = 0;
-                pending.ask_next(&self.epochs, &mut self.replicas, config, now);
+                pending.ask_next(&self.epochs, &self.avoided, flow, now.elapsed_ms);
             } else if delivery != Delivery::Unknown {
                 continue;
             }

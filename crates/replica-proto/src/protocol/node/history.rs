@@ -112,7 +112,11 @@ impl<P: Policy> Node<P> {
         // A baseline is large, and pays off only on a link whose peer replies.
         for output in &mut outputs[first..] {
             if let NodeOutput::Send { to, message } = output
-                && self.links.is_acknowledging(*to)
+                && self
+                    .flow
+                    .links
+                    .get(*to)
+                    .is_some_and(|link| link.age_ms(now_ms).is_some() && !link.is_stalled(now_ms))
             {
                 self.baselines.abbreviate(*to, message);
                 let offer = self.baselines.offer(*to, &self.config, now_ms);

@@ -36,9 +36,12 @@ impl<P: Policy> Node<P> {
     /// Returns `true` if a [graceful shutdown](Self::handle_leave) has begun and a reachable peer
     /// may still be waiting for a reply from this node, or for writes that are queued here.
     pub fn is_awaited(&self) -> bool {
-        self.awaited_by
-            .as_ref()
-            .is_some_and(|by| !by.is_empty() || self.links.have_unsent(self.now.elapsed_ms))
+        self.awaited_by.as_ref().is_some_and(|by| {
+            !by.is_empty()
+                || self
+                    .outbox
+                    .has_unsent(&self.flow.links, self.now.elapsed_ms)
+        })
     }
 
     /// Records that `from` waits for no further reply, or has become unreachable.

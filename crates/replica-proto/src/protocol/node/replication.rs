@@ -30,11 +30,13 @@ impl<P: Policy> Node<P> {
         let earlier_outputs = partition.outputs().len();
         let is_push = envelope.message.is_pushed_write();
         if matches!(envelope.message, Message::SyncRequest { .. }) {
-            partition.set_link_congested(self.links.is_congested(from, now.elapsed_ms));
+            let link = self.flow.links.get(from);
+            partition.set_link_congested(link.is_some_and(|it| it.is_congested(now.elapsed_ms)));
         }
         partition.handle_message_in(header.epoch, from, envelope, now);
-        for peer in partition.peers_to_pause(is_push.then_some(from), self.links.rule.span_ms) {
-            self.links.signal(peer, Signal::Pause(id));
+        for peer in partition.peers_to_pause(is_push.then_some(from), self.flow.links.rule.span_ms)
+        {
+            self.flow.links.signal(peer, Signal::Pause(id));
         }
         // The queued requests must start now, because taking the outputs cannot start any.
         let mut has_freed_room = false;
@@ -49,9 +51,10 @@ impl<P: Policy> Node<P> {
                     .get_mut(request)
                     .and_then(|(_, charge)| charge.take())
             {
-                self.windows
-                    .free(charge, result.is_ok(), &self.config, now.elapsed_ms);
-                has_freed_room |= self.windows.take_freed_group(charge.window);
+                has_freed_room |= self
+                    .flow
+                    .windows
+                    .free(charge, result.is_ok(), now.elapsed_ms);
             }
         }
         let may_release =

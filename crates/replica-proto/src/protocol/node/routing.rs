@@ -276,20 +276,26 @@ impl<P: Policy> Node<P> {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);
                 if let Some(charge) = &mut charge {
-                    self.windows.take(charge, now.elapsed_ms);
+                    self.flow.windows.take(charge, now.elapsed_ms);
                 }
                 self.origins.insert(id, (origin, charge));
                 if let Some(partition) = self.partitions.get_mut(&partition) {
                     if request.level == Level::Sloppy {
-                        partition.set_unacknowledged(&self.links.unacknowledged(now.elapsed_ms));
+                        partition
+                            .set_unacknowledged(&self.flow.links.unacknowledged(now.elapsed_ms));
                     }
                     partition.handle_request(id, request, now);
                 }
             }
             Route::Forward(id, owners) => {
-                let sent = self
-                    .forwards
-                    .start(id, partition, owners, request, &self.config, now);
+                let sent = self.forwards.start(
+                    (id, request),
+                    partition,
+                    owners,
+                    &self.config,
+                    &mut self.flow,
+                    now,
+                );
                 self.send_forward(sent, now);
             }
             Route::Refuse | Route::Wait => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    FetchWindow, Forwards, Histories, Layouts, Links, Node, Queue, Serving, Waiting, Windows,
+    FetchWindow, Flow, Forwards, Histories, Layouts, Node, Outbox, Queue, Serving, Waiting,
 };
 use crate::api::{Config, ConfigError, MAX_NODES, NodeId, PartitionId, Policy};
 use crate::protocol::layout_agent::LayoutAgent;
@@ -273,8 +273,8 @@ impl<P: Policy> Node<P> {
             is_batching: false,
             is_hedging: false,
             window: FetchWindow::default(),
-            links: Links::new(&config, random),
-            windows: Windows::default(),
+            flow: Flow::new(&config, random),
+            outbox: Outbox::new(&config),
             queue: Queue::new(&config, random),
             produced: Vec::new(),
             hints: Vec::new(),

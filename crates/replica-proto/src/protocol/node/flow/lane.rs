@@ -2,24 +2,28 @@
 
 use std::collections::VecDeque;
 
-use super::room::{Room, Rule};
-use super::traffic::Traffic;
+use super::parked::Parked;
+use super::room::{MOST_BYTES, Room, Rule};
 
-/// The most bytes of each kind that a lane holds.
-const MOST_HELD_BYTES: usize = 64 << 20;
+/// A mark follows each such part of the room, so that the room is freed as the messages arrive.
+const MARKS_PER_ROOM: usize = 8;
 
-/// A mark follows at least this part of the least room. Fewer bytes are not worth two messages.
-const LEAST_MARKED_DIVISOR: usize = 8;
+/// Why a message that needs room is sent. The first kind gets room first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Traffic {
+    /// A request may wait for the message.
+    Awaited,
+    /// No request waits for the message, and the receiver can fetch its contents.
+    Push,
+}
 
-/// A long run of messages gets a mark after each such part of the room, so that the room is freed
-/// as they arrive.
-const MARKS_PER_ROOM: usize = 16;
-
-#[derive(Debug)]
-pub(super) struct Lane<M> {
+#[derive(Debug, Default)]
+pub(super) struct Lane {
     room: Room,
     /// The marks without an acknowledgement, oldest first.
     marks: VecDeque<Mark>,
+    /// When a mark was last sent or repeated.
+    marked_ms: u64,
     /// The bytes that were sent after the latest mark.
     unmarked: usize,
     /// When the latest sent message was produced.
@@ -28,13 +32,14 @@ pub(super) struct Lane<M> {
     delivered_ms: u64,
     /// The bytes of the requests that have started since the node last took its outputs.
     pub(super) reserved: usize,
-    awaited: Held<M>,
-    pushes: Held<M>,
+    held: [Held; 2],
     /// The time and the delay of the latest acknowledgement of any bytes.
     latest: Option<(u64, u64)>,
-    /// When the lane last got an acknowledgement or began to wait for one, and repeated a mark.
-    progress_ms: u64,
-    repeated_ms: u64,
+    /// The delay of that acknowledgement, or of a later reply to a forwarded request.
+    ///
+    /// Time alone does not clear it, because a write that tried a slow replica again could fail, and
+    /// must not be repeated elsewhere.
+    pub(super) response_ms: u64,
 }
 
 #[derive(Debug)]
@@ -48,8 +53,23 @@ struct Mark {
     ahead: usize,
 }
 
+/// What an acknowledgement has measured.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Sample {
+    pub(super) delay_ms: u64,
+    /// The bytes in flight before the mark. A bare mark says nothing about the peer's speed.
+    pub(super) bytes: usize,
+}
+
+/// Messages that wait for room, each with its size and the time at which it was produced.
+#[derive(Debug, Default)]
+struct Held {
+    messages: VecDeque<(Parked, usize, u64)>,
+    bytes: usize,
+}
+
 impl Mark {
-    fn sample(&self, now_ms: u64) -> Sample {
+    const fn sample(&self, now_ms: u64) -> Sample {
         Sample {
             delay_ms: now_ms.saturating_sub(self.sent_ms),
             bytes: self.ahead,
@@ -57,95 +77,31 @@ impl Mark {
     }
 }
 
-/// What an acknowledgement has measured.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Sample {
-    pub(crate) delay_ms: u64,
-    /// The bytes in flight before the mark. A bare mark says nothing about the peer's speed.
-    pub(crate) bytes: usize,
-}
-
-impl Sample {
-    pub(super) fn bytes_per_second(self) -> u64 {
-        self.bytes as u64 * 1_000 / self.delay_ms.max(1)
-    }
-}
-
-/// Messages that wait for room, each with its size and the time at which it was produced.
-#[derive(Debug)]
-struct Held<M> {
-    messages: VecDeque<(M, usize, u64)>,
-    bytes: usize,
-}
-
-impl<M> Lane<M> {
+impl Lane {
     /// Returns whether a further request may start. It goes ahead of held pushes only.
     pub(super) fn has_room(&mut self, rule: Rule, now_ms: u64) -> bool {
-        self.room
-            .is_open(self.reserved + self.awaited.bytes, rule, now_ms)
+        let planned = self.reserved + self.held[Traffic::Awaited as usize].bytes;
+        self.room.is_open(planned, rule, now_ms)
     }
 
-    /// Returns whether a push of `bytes` could be sent now.
-    ///
-    /// It must leave room if it `is_followed` by another message, or by those of a started request.
-    pub(super) fn has_room_for_push(
-        &mut self,
-        bytes: usize,
-        is_followed: bool,
-        rule: Rule,
-        now_ms: u64,
-    ) -> bool {
-        let leaves_room = is_followed || self.reserved > 0;
-        let planned = self.reserved + if leaves_room { bytes } else { 0 };
-        self.pushes.messages.is_empty() && self.room.is_open(planned, rule, now_ms)
+    /// Returns whether a new message may be sent now, and need not be [held](Self::hold).
+    pub(super) fn may_send(&mut self, traffic: Traffic, rule: Rule, now_ms: u64) -> bool {
+        self.held[traffic as usize].messages.is_empty() && self.room.is_open(0, rule, now_ms)
     }
 
-    /// Returns whether a read may start whose reply follows `promised` bytes of other replies.
-    ///
-    /// The read and its queries cross three more links, so a queue of half a span is long enough.
-    /// An idle lane has room, because its promised replies wait for something else. A full one
-    /// admits a few reads, or writes would starve them.
-    pub(super) fn has_room_for_reply(&mut self, promised: usize, rule: Rule, now_ms: u64) -> bool {
-        let in_flight = self.room.in_flight();
-        in_flight.min(promised) < rule.least_bytes / 2
-            || self.room.is_open(in_flight + promised, rule, now_ms)
-    }
-
-    /// Returns `message` if it may be sent now, and otherwise holds it.
-    pub(super) fn offer(
-        &mut self,
-        (message, traffic, bytes): (M, Traffic, usize),
-        rule: Rule,
-        now_ms: u64,
-    ) -> Option<M> {
-        let (has_room, held) = match traffic {
-            Traffic::Awaited => {
-                self.reserved = self.reserved.saturating_sub(bytes);
-                let is_next = self.awaited.messages.is_empty();
-                (
-                    is_next && self.room.is_open(0, rule, now_ms),
-                    &mut self.awaited,
-                )
-            }
-            Traffic::Push => (
-                self.has_room_for_push(bytes, false, rule, now_ms),
-                &mut self.pushes,
-            ),
-        };
-        if !has_room {
-            held.push(message, bytes, now_ms);
-            return None;
+    pub(super) fn hold(&mut self, traffic: Traffic, message: Parked, bytes: usize, now_ms: u64) {
+        let held = &mut self.held[traffic as usize];
+        // A span empties about one room, so further bytes would be dropped anyway.
+        if held.bytes > 4 * MOST_BYTES {
+            *held = Held::default();
         }
-        self.note_sent(bytes, now_ms);
-        Some(message)
+        held.bytes += bytes;
+        held.messages.push_back((message, bytes, now_ms));
     }
 
     /// Takes the oldest held message of a kind, if there is room for it.
-    pub(super) fn take_held(&mut self, traffic: Traffic, rule: Rule, now_ms: u64) -> Option<M> {
-        let held = match traffic {
-            Traffic::Awaited => &mut self.awaited,
-            Traffic::Push => &mut self.pushes,
-        };
+    pub(super) fn release(&mut self, traffic: Traffic, rule: Rule, now_ms: u64) -> Option<Parked> {
+        let held = &mut self.held[traffic as usize];
         if held.messages.is_empty() || !self.room.is_open(0, rule, now_ms) {
             return None;
         }
@@ -155,28 +111,38 @@ impl<M> Lane<M> {
         Some(message)
     }
 
+    pub(super) fn held(&self) -> impl Iterator<Item = &Parked> {
+        let messages = self.held.iter().flat_map(|held| &held.messages);
+        messages.map(|(message, ..)| message)
+    }
+
+    /// Drops the held messages of each kind whose oldest was produced before `before_ms`.
+    ///
+    /// Dropping only the oldest would leave the peer with many small gaps in its causal context.
+    pub(super) fn drop_held(&mut self, before_ms: u64) {
+        for held in &mut self.held {
+            if held.messages.front().is_some_and(|it| it.2 < before_ms) {
+                *held = Held::default();
+            }
+        }
+    }
+
     pub(super) fn note_sent(&mut self, bytes: usize, produced_ms: u64) {
         self.room.take(bytes);
         self.unmarked += bytes;
         self.produced_ms = self.produced_ms.max(produced_ms);
     }
 
-    /// Returns whether the messages so far need a mark before the next one.
-    pub(super) fn is_mark_due(&mut self, rule: Rule, now_ms: u64) -> bool {
-        self.unmarked >= rule.least_bytes / 2
-            && self.unmarked >= self.room.limit(rule, now_ms) / MARKS_PER_ROOM
-    }
-
-    /// Returns whether the messages so far need a mark if no other follows.
-    pub(super) const fn is_last_mark_due(&self, rule: Rule) -> bool {
-        self.unmarked > rule.least_bytes / LEAST_MARKED_DIVISOR
+    /// Returns whether the messages so far need a mark. If no other follows, they must not keep much
+    /// of the least room.
+    pub(super) fn is_mark_due(&mut self, is_last: bool, rule: Rule, now_ms: u64) -> bool {
+        let marked = self.unmarked * MARKS_PER_ROOM;
+        marked > rule.least_bytes && (is_last || marked > self.room.limit(rule, now_ms))
     }
 
     /// Records that a mark with this number follows the messages so far.
     pub(super) fn mark(&mut self, number: u64, now_ms: u64) {
-        if self.marks.is_empty() {
-            self.progress_ms = now_ms;
-        }
+        self.marked_ms = now_ms;
         self.marks.push_back(Mark {
             number,
             bytes: std::mem::take(&mut self.unmarked),
@@ -186,42 +152,39 @@ impl<M> Lane<M> {
         });
     }
 
-    pub(super) fn awaits_acknowledgement(&self) -> bool {
-        !self.marks.is_empty()
-    }
-
     /// Returns the number of the latest mark if it is time to send it again, because it or its
     /// acknowledgement may be lost. The pauses grow with the silence.
     pub(super) fn take_repetition(&mut self, resend_ms: u64, now_ms: u64) -> Option<u64> {
-        let number = self.marks.back()?.number;
-        let silent_ms = now_ms.saturating_sub(self.progress_ms);
-        if silent_ms < resend_ms || now_ms < self.repeated_ms + resend_ms.max(silent_ms / 4) {
+        if now_ms < self.marked_ms + resend_ms.max(self.oldest(now_ms)?.delay_ms / 4) {
             return None;
         }
-        self.repeated_ms = now_ms;
-        Some(number)
+        self.marked_ms = now_ms;
+        Some(self.marks.back()?.number)
     }
 
     /// Frees everything before the mark `number`. Ignores a number that no awaited mark has.
     pub(super) fn acknowledge(&mut self, number: u64, rule: Rule, now_ms: u64) -> Option<Sample> {
-        let index = self
-            .marks
-            .binary_search_by_key(&number, |mark| mark.number)
-            .ok()?;
+        let index = self.marks.binary_search_by_key(&number, |it| it.number);
+        let index = index.ok()?;
         let sample = self.marks[index].sample(now_ms);
         self.delivered_ms = self.marks[index].produced_ms;
-        self.progress_ms = now_ms;
         let bytes = self.marks.drain(..=index).map(|mark| mark.bytes).sum();
-        if sample.delay_ms < rule.expiry_ms {
-            self.room.acknowledge(bytes, rule, now_ms);
-        } else {
-            // The transport may have dropped these bytes, so they say nothing about the link's rate.
-            self.room.free(bytes);
+        self.room.free(bytes);
+        // The transport may have dropped older bytes, so they say nothing about the link's rate.
+        if sample.delay_ms < rule.timeout_ms {
+            self.room.widen(bytes, rule, now_ms);
         }
         if sample.bytes > 0 {
             self.latest = Some((now_ms, sample.delay_ms));
+            self.response_ms = sample.delay_ms;
         }
         Some(sample)
+    }
+
+    /// Frees the bytes of all marks, because no acknowledgement is expected any more.
+    pub(super) fn abandon_marks(&mut self) {
+        self.room
+            .free(self.marks.drain(..).map(|it| it.bytes).sum());
     }
 
     /// Returns what the oldest mark would measure if it were acknowledged now.
@@ -229,18 +192,13 @@ impl<M> Lane<M> {
         Some(self.marks.front()?.sample(now_ms))
     }
 
-    /// Frees the bytes of the marks before `before_ms`, to which no acknowledgement will come.
-    pub(super) fn expire_marks(&mut self, before_ms: u64) {
-        let count = self.marks.partition_point(|mark| mark.sent_ms < before_ms);
-        let bytes = self.marks.drain(..count).map(|mark| mark.bytes).sum();
-        self.room.free(bytes);
+    pub(super) fn awaits_acknowledgement(&self) -> bool {
+        !self.marks.is_empty()
     }
 
     /// Returns how long an acknowledgement takes at present, or zero if the lane is idle.
     pub(super) fn delay_ms(&self, rule: Rule, now_ms: u64) -> u64 {
-        let recent = self
-            .latest
-            .filter(|(at_ms, _)| now_ms <= at_ms + rule.span_ms);
+        let recent = self.latest.filter(|it| now_ms <= it.0 + rule.span_ms);
         let waited_ms = self.oldest(now_ms).map_or(0, |it| it.delay_ms);
         recent.map_or(waited_ms, |(_, delay_ms)| delay_ms.max(waited_ms))
     }
@@ -248,72 +206,8 @@ impl<M> Lane<M> {
     /// Returns the time from which the lane's messages may still be on their way, if any are.
     pub(super) fn in_flight_since_ms(&self) -> Option<u64> {
         let has_bytes = self.marks.iter().any(|mark| mark.bytes > 0);
-        let held_ms = self.awaited.messages.front().map(|(.., ms)| *ms);
-        held_ms
-            .into_iter()
-            .chain(has_bytes.then_some(self.delivered_ms))
-            .min()
-    }
-
-    #[cfg(feature = "sim")]
-    pub(super) fn held(&self) -> impl Iterator<Item = &M> {
-        let held = self.awaited.messages.iter().chain(&self.pushes.messages);
-        held.map(|(message, ..)| message)
-    }
-
-    pub(super) fn has_held(&self) -> bool {
-        !self.awaited.messages.is_empty() || !self.pushes.messages.is_empty()
-    }
-
-    /// Drops the held messages of each kind whose oldest was produced before `before_ms`.
-    ///
-    /// Dropping only the oldest would leave the peer with many small gaps in its causal context.
-    pub(super) fn drop_held(&mut self, before_ms: u64) {
-        for held in [&mut self.awaited, &mut self.pushes] {
-            if held
-                .messages
-                .front()
-                .is_some_and(|(.., ms)| *ms < before_ms)
-            {
-                *held = Held::default();
-            }
-        }
-    }
-}
-
-impl<M> Held<M> {
-    fn push(&mut self, message: M, bytes: usize, now_ms: u64) {
-        if self.bytes > MOST_HELD_BYTES {
-            *self = Self::default();
-        }
-        self.bytes += bytes;
-        self.messages.push_back((message, bytes, now_ms));
-    }
-}
-
-impl<M> Default for Lane<M> {
-    fn default() -> Self {
-        Self {
-            room: Room::default(),
-            marks: VecDeque::new(),
-            unmarked: 0,
-            produced_ms: 0,
-            delivered_ms: 0,
-            reserved: 0,
-            awaited: Held::default(),
-            pushes: Held::default(),
-            latest: None,
-            progress_ms: 0,
-            repeated_ms: 0,
-        }
-    }
-}
-
-impl<M> Default for Held<M> {
-    fn default() -> Self {
-        Self {
-            messages: VecDeque::new(),
-            bytes: 0,
-        }
+        let held = self.held[Traffic::Awaited as usize].messages.front();
+        let sent_ms = has_bytes.then_some(self.delivered_ms);
+        held.map(|it| it.2).into_iter().chain(sent_ms).min()
     }
 }

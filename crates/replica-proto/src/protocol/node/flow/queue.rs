@@ -2,29 +2,25 @@
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::parked::Parked;
 use super::room::{Room, Rule};
-use crate::api::{Config, NodeId, PartitionId, Request, RequestError, RequestId};
+use crate::api::{Config, Level, NodeId, PartitionId, RequestError, RequestId};
 use crate::protocol::node::Origin;
 
 /// The most bytes of keys and values that wait.
 const MOST_BYTES: usize = 256 << 20;
 
-/// The capacity that an empty queue keeps.
-const KEPT_REQUESTS: usize = 1 << 10;
+/// A request is urgent after this part of its timeout, and is refused after twice as long.
+const URGENT_DIVISOR: u64 = 3;
 
 /// Even under overload, a request may wait for this part of its timeout.
 const OVERLOADED_DIVISOR: u64 = 8;
 
-/// Under overload, a class keeps as many bytes as it has started in this part of the timeout.
-const BACKLOG_DIVISOR: u64 = 3;
-
-/// A call's later request precedes those that have waited for less than this part of its timeout.
-const HEAD_START_DIVISOR: u64 = 3;
+/// While requests wait, a node reviews them after this part of the retransmission timeout.
+const REVIEW_DIVISOR: u64 = 10;
 
 /// How long a request may wait for room. Only for `replica-runtime`.
 #[doc(hidden)]
@@ -52,31 +48,33 @@ pub struct Pressure {
     pub is_refusing: bool,
 }
 
-/// Names the requests that need the same room, and therefore start in the order of their arrival.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LineId {
-    partition: PartitionId,
-    class: Class,
-    /// The node that has forwarded a read, and needs room for the reply.
-    reader: Option<NodeId>,
-    /// Whether the requests continue calls that have already completed a request.
-    is_follow_up: bool,
+/// What flow control knows about a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ticket {
+    pub(in crate::protocol::node) origin: Origin,
+    pub(crate) partition: PartitionId,
+    pub(crate) level: Level,
+    pub(crate) is_write: bool,
+    pub(crate) patience: Patience,
+    /// The size of the key and the value.
+    pub(crate) bytes: usize,
+    pub(crate) timeout_ms: u64,
+    pub(crate) deadline_ms: u64,
 }
 
-/// The order in which the lines of a class get room, lowest first: by time, and then by arrival.
+/// The requests that share their part of the room, and that an overload affects together: those of
+/// one level that read or write, and whose sizes have the same power of four.
+type Class = (u8, bool, u32);
+
+/// The requests that need the same room, so that none starts before the first. A forwarded read also
+/// needs room at the node that gets the reply.
+type Line = (Class, PartitionId, Option<NodeId>);
+
+/// The order in which the requests of a class get room: by time, and then by their unique number.
 type Turn = (i64, u64);
 
-/// The lines that have yet to be offered room, by class.
-pub(crate) struct Turns(BTreeMap<Class, BinaryHeap<Reverse<(Turn, LineId)>>>);
-
-/// The requests that share their part of the room, and that an overload affects together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Class {
-    level: u8,
-    is_write: bool,
-    /// The size, as a power of four.
-    magnitude: u32,
-}
+/// The lines that have yet to be offered room.
+pub(crate) struct Round(BTreeMap<Class, BTreeSet<(Turn, Line)>>);
 
 #[derive(Debug, Default)]
 struct Backlog {
@@ -86,118 +84,66 @@ struct Backlog {
     overloaded_until_ms: u64,
 }
 
-pub(crate) struct Queued<W> {
-    pub(in crate::protocol::node) origin: Origin,
-    pub(crate) request: Request<W>,
-    pub(crate) patience: Patience,
-    /// The size of the key and the value.
-    pub(crate) bytes: usize,
-    pub(crate) arrived_ms: u64,
-    pub(crate) timeout_ms: u64,
-    pub(crate) deadline_ms: u64,
-}
-
-pub(crate) struct Queue<W> {
-    /// The first waiting request of each key, by its number in the order of arrival. No line is
-    /// empty.
-    lines: BTreeMap<LineId, VecDeque<(u64, Queued<W>)>>,
-    /// The further requests of each key that has one in a line.
-    keys: HashMap<Bytes, VecDeque<Follower<W>>, FixedState>,
+pub(crate) struct Queue {
+    requests: BTreeMap<Turn, (Ticket, Bytes, Parked)>,
+    /// The requests for each key, in the order of their arrival. Only the first is in a line.
+    keys: HashMap<Bytes, VecDeque<Turn>, FixedState>,
+    lines: BTreeMap<Line, BTreeSet<Turn>>,
     clients: HashSet<RequestId, FixedState>,
     arrivals: u64,
-    len: usize,
-    bytes: usize,
     backlogs: BTreeMap<Class, Backlog>,
     rule: Rule,
-    request_timeout_ms: u64,
     max_pending: usize,
     is_refusing: bool,
     /// When the node next looks for requests that may start or have waited too long.
     pub(crate) due_ms: Option<u64>,
 }
 
-/// A request that joins its line once the earlier requests for its key have left.
-struct Follower<W> {
-    line: LineId,
-    number: u64,
-    queued: Queued<W>,
-}
-
-impl LineId {
-    pub(in crate::protocol::node) fn new<W>(partition: PartitionId, queued: &Queued<W>) -> Self {
-        let class = queued.class();
-        Self {
-            partition,
-            class,
-            reader: match queued.origin {
-                Origin::Peer((node, ..)) if !class.is_write => Some(node),
-                _ => None,
-            },
-            is_follow_up: queued.is_follow_up(),
-        }
-    }
-
-    pub(crate) const fn partition(self) -> PartitionId {
-        self.partition
-    }
-}
-
-impl<W> Queued<W> {
-    fn class(&self) -> Class {
-        Class {
-            level: self.request.level as u8,
-            is_write: self.request.command.is_write(),
-            magnitude: self.bytes.ilog2() / 2,
-        }
-    }
-
-    const fn is_follow_up(&self) -> bool {
-        matches!(
-            (self.patience, self.origin),
-            (Patience::Invested, Origin::Client(_))
-        )
-    }
-
-    /// A call's later request gets a head start. Under overload, it would otherwise wait for as long
-    /// as the first did, and run out of time.
-    const fn turn(&self, number: u64) -> Turn {
-        let head_start_ms = if self.is_follow_up() {
-            self.timeout_ms / HEAD_START_DIVISOR
-        } else {
-            0
-        };
-        (self.arrived_ms as i64 - head_start_ms as i64, number)
-    }
-
+impl Ticket {
     pub(crate) const fn waited_ms(&self, now_ms: u64) -> u64 {
         (now_ms + self.timeout_ms).saturating_sub(self.deadline_ms)
     }
+
+    /// Returns whether the request has waited so long that it settles for less.
+    pub(super) const fn is_urgent(&self, now_ms: u64) -> bool {
+        self.waited_ms(now_ms) > self.timeout_ms / URGENT_DIVISOR
+    }
+
+    const fn class(&self) -> Class {
+        (self.level as u8, self.is_write, self.bytes.ilog2() / 2)
+    }
+
+    const fn line(&self) -> Line {
+        let reader = match self.origin {
+            Origin::Peer((node, ..)) if !self.is_write => Some(node),
+            _ => None,
+        };
+        (self.class(), self.partition, reader)
+    }
 }
 
-impl<W> Queue<W> {
+impl Queue {
     /// Creates an empty queue. Clients choose the keys, so they must not know `hash_seed`.
     pub(crate) fn new(config: &Config, hash_seed: u64) -> Self {
         Self {
-            lines: BTreeMap::new(),
+            requests: BTreeMap::new(),
             keys: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
+            lines: BTreeMap::new(),
             clients: HashSet::with_hasher(FixedState::with_seed(hash_seed)),
             arrivals: 0,
-            len: 0,
-            bytes: 0,
             backlogs: BTreeMap::new(),
             rule: Rule {
-                span_ms: config.request_timeout_ms / BACKLOG_DIVISOR,
+                span_ms: config.request_timeout_ms / URGENT_DIVISOR,
                 ..Rule::new(config)
             },
-            request_timeout_ms: config.request_timeout_ms,
             max_pending: config.max_pending,
             is_refusing: false,
             due_ms: None,
         }
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.len == 0
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
     }
 
     pub(crate) fn contains(&self, id: RequestId) -> bool {
@@ -205,122 +151,153 @@ impl<W> Queue<W> {
     }
 
     /// Returns whether a new request must follow one that waits.
-    pub(crate) fn is_behind(&self, partition: PartitionId, queued: &Queued<W>) -> bool {
-        !self.is_empty()
-            && (self.lines.contains_key(&LineId::new(partition, queued))
-                || self.keys.contains_key(queued.request.command.key()))
-    }
-
-    /// Returns the turns of all lines.
-    pub(crate) fn turns(&self) -> Turns {
-        let mut turns = Turns(BTreeMap::new());
-        for line in self.lines.keys() {
-            self.add_turn(*line, &mut turns);
-        }
-        turns
-    }
-
-    /// Takes the line whose turn it is. The class that has recently started the fewest bytes goes
-    /// first, so small requests get their share beside large ones.
-    pub(crate) fn next_line(&mut self, turns: &mut Turns, now_ms: u64) -> Option<LineId> {
-        loop {
-            let open = turns.0.iter_mut().filter(|(_, lines)| !lines.is_empty());
-            let (_, lines) = open.min_by_key(|(class, _)| {
-                let backlog = self.backlogs.entry(**class).or_default();
-                backlog.room.acknowledged(self.rule, now_ms)
-            })?;
-            let Reverse((turn, line)) = lines.pop()?;
-            if self.first_of(line) == Some(turn) {
-                return Some(line);
-            }
-        }
-    }
-
-    fn add_turn(&self, line: LineId, turns: &mut Turns) {
-        let turn = self.first_of(line).map(|turn| Reverse((turn, line)));
-        turns.0.entry(line.class).or_default().extend(turn);
+    pub(crate) fn is_behind(&self, ticket: &Ticket, key: &Bytes) -> bool {
+        !self.is_empty() && (self.lines.contains_key(&ticket.line()) || self.keys.contains_key(key))
     }
 
     pub(crate) fn pressure(&self, now_ms: u64) -> Pressure {
-        let firsts = self.lines.values().filter_map(VecDeque::front);
+        let firsts = self.lines.values().filter_map(BTreeSet::first);
+        let waits_ms = firsts.map(|turn| self.requests[turn].0.waited_ms(now_ms));
         Pressure {
-            waiting: self.len,
-            longest_wait_ms: firsts
-                .map(|(_, first)| first.waited_ms(now_ms))
-                .max()
-                .unwrap_or(0),
+            waiting: self.requests.len(),
+            longest_wait_ms: waits_ms.fold(0, u64::max),
             is_overloaded: (self.backlogs.values()).any(|it| now_ms < it.overloaded_until_ms),
             is_refusing: self.is_refusing,
         }
     }
 
-    /// Fails a request for which the queue is too full.
-    pub(crate) fn check_capacity(
+    /// Adds a request, unless the queue is full.
+    pub(crate) fn push(
         &mut self,
-        queued: &Queued<W>,
+        ticket: Ticket,
+        key: Bytes,
+        request: Parked,
         now_ms: u64,
     ) -> Result<(), RequestError> {
-        let waiting = self.bytes + queued.bytes;
-        let error = if self.len >= self.max_pending {
-            RequestError::Overloaded {
-                pending: self.len,
-                limit: self.max_pending,
+        let pending = self.requests.len();
+        let backlogs = self.backlogs.values().map(|it| it.room.in_flight());
+        let waiting = backlogs.sum::<usize>() + ticket.bytes;
+        if pending >= self.max_pending {
+            self.note_overload(&ticket, now_ms);
+            let limit = self.max_pending;
+            return Err(RequestError::Overloaded { pending, limit });
+        } else if pending > 0 && waiting > MOST_BYTES {
+            self.note_overload(&ticket, now_ms);
+            let limit = MOST_BYTES;
+            return Err(RequestError::TooMuchWaiting { waiting, limit });
+        }
+
+        self.arrivals += 1;
+        let mut turn = (now_ms as i64, self.arrivals);
+        if let Origin::Client(id) = ticket.origin {
+            self.clients.insert(id);
+            // A call's later request would run out of time if it waited for as long as the first.
+            if ticket.patience == Patience::Invested {
+                turn.0 -= (ticket.timeout_ms / URGENT_DIVISOR) as i64;
             }
-        } else if self.len > 0 && waiting > MOST_BYTES {
-            RequestError::TooMuchWaiting {
-                waiting,
-                limit: MOST_BYTES,
-            }
-        } else {
-            return Ok(());
-        };
-        self.note_overload(queued, now_ms);
-        Err(error)
+        }
+        let backlog = self.backlogs.entry(ticket.class()).or_default();
+        backlog.room.take(ticket.bytes);
+        let turns = self.keys.entry(key.clone()).or_default();
+        if turns.is_empty() {
+            self.lines.entry(ticket.line()).or_default().insert(turn);
+        }
+        turns.push_back(turn);
+        self.requests.insert(turn, (ticket, key, request));
+        self.schedule_review(now_ms);
+        Ok(())
     }
 
-    /// Fails a request that has waited too long in the driver's own queue, whose length is unknown.
-    pub(crate) fn check_arrival(
-        &mut self,
-        queued: &Queued<W>,
-        now_ms: u64,
-    ) -> Result<(), RequestError> {
-        self.check_wait(queued, now_ms, |_| true)
+    /// Begins to offer room to the first request of each line.
+    pub(crate) fn round(&self) -> Round {
+        let mut round = Round(BTreeMap::new());
+        self.lines
+            .keys()
+            .for_each(|line| self.offer(*line, &mut round));
+        round
     }
 
-    /// Fails a request of this queue that has waited too long.
-    fn check_queued(&mut self, queued: &Queued<W>, now_ms: u64) -> Result<(), RequestError> {
-        let rule = self.rule;
-        self.check_wait(queued, now_ms, |room| {
-            room.in_flight() > room.acknowledged(rule, now_ms)
-        })
-    }
-
-    /// Fails a request that has waited too long to start.
+    /// Takes the next request that `has_room`, or fails it if it has waited too long.
     ///
-    /// A request may wait for two thirds of its timeout, which outlasts a burst or a stall. Once one
-    /// has waited in vain, the load may exceed the capacity, and each later request would start just
-    /// too late. The node then refuses the oldest while the backlog of their class `is_long`, until
-    /// it has refused none for half a timeout. Clients that await their calls leave a short backlog.
-    fn check_wait(
+    /// The class that has recently started the fewest bytes goes first, so small requests get their
+    /// share beside large ones.
+    pub(crate) fn take_next(
         &mut self,
-        queued: &Queued<W>,
+        round: &mut Round,
         now_ms: u64,
-        is_long: impl FnOnce(&mut Room) -> bool,
+        has_room: &mut dyn FnMut(&Ticket, &Parked) -> bool,
+    ) -> Option<(Ticket, Result<Parked, RequestError>)> {
+        loop {
+            let open = round.0.iter_mut().filter(|(_, lines)| !lines.is_empty());
+            let (_, lines) = open.min_by_key(|(class, _)| {
+                let backlog = self.backlogs.entry(**class).or_default();
+                backlog.room.acknowledged(self.rule, now_ms)
+            })?;
+            let (turn, line) = lines.pop_first()?;
+            let first = self.requests.get(&turn);
+            let Some(&(ticket, ..)) = first.filter(|(ticket, _, it)| has_room(ticket, it)) else {
+                continue;
+            };
+            self.is_refusing = false;
+            let verdict = self.check_wait(&ticket, false, now_ms);
+            let (request, joined) = self.remove(turn, verdict.is_ok(), now_ms);
+            for line in joined.into_iter().chain([line]) {
+                self.offer(line, round);
+            }
+            return Some((ticket, verdict.map(|()| request)));
+        }
+    }
+
+    /// Removes the requests that have waited too long, and returns their origins and errors.
+    pub(in crate::protocol::node) fn take_late(
+        &mut self,
+        now_ms: u64,
+    ) -> Vec<(Origin, RequestError)> {
+        let waiting = self.requests.iter().map(|(turn, it)| (*turn, it.0));
+        let old =
+            waiting.filter(|(_, it)| it.waited_ms(now_ms) > it.timeout_ms / OVERLOADED_DIVISOR);
+        let mut late = Vec::new();
+        for (turn, ticket) in old.collect::<Vec<_>>() {
+            if let Err(error) = self.check_wait(&ticket, false, now_ms) {
+                self.remove(turn, false, now_ms);
+                late.push((ticket.origin, error));
+            }
+        }
+        self.due_ms = None;
+        self.schedule_review(now_ms);
+        late
+    }
+
+    /// Fails a request that has waited too long to start. One that `is_arriving` has waited in the
+    /// driver's own queue, whose length is unknown.
+    ///
+    /// The longest wait outlasts a burst or a stall. Once a request has waited in vain, the load may
+    /// exceed the capacity, and each later one would start just too late. The node then refuses the
+    /// oldest while their class has a long backlog, until it has refused none for half a timeout.
+    /// Clients that await their calls leave a short backlog.
+    pub(crate) fn check_wait(
+        &mut self,
+        ticket: &Ticket,
+        is_arriving: bool,
+        now_ms: u64,
     ) -> Result<(), RequestError> {
-        let waited_ms = queued.waited_ms(now_ms);
-        if waited_ms <= queued.timeout_ms / OVERLOADED_DIVISOR {
+        let waited_ms = ticket.waited_ms(now_ms);
+        if waited_ms <= ticket.timeout_ms / OVERLOADED_DIVISOR {
             return Ok(());
         }
-        let backlog = self.backlogs.entry(queued.class()).or_default();
-        let is_overloaded = now_ms < backlog.overloaded_until_ms
-            && queued.patience == Patience::New
-            && is_long(&mut backlog.room);
-        if !is_overloaded && waited_ms <= queued.timeout_ms * 2 / 3 {
+        let Backlog {
+            room,
+            overloaded_until_ms,
+        } = self.backlogs.entry(ticket.class()).or_default();
+        let is_overloaded = now_ms < *overloaded_until_ms
+            && ticket.patience == Patience::New
+            && (is_arriving || room.in_flight() > room.acknowledged(self.rule, now_ms));
+        if !is_overloaded && waited_ms <= 2 * ticket.timeout_ms / URGENT_DIVISOR {
             return Ok(());
         }
         // A request with a short timeout of its own starts no overload.
-        if is_overloaded || waited_ms > self.request_timeout_ms / 2 {
-            self.note_overload(queued, now_ms);
+        if is_overloaded || waited_ms > self.rule.fresh_ms() {
+            self.note_overload(ticket, now_ms);
         }
         Err(RequestError::Deadline {
             answered: 0,
@@ -329,143 +306,52 @@ impl<W> Queue<W> {
         })
     }
 
-    /// Appends a request to `line`, or to the earlier requests for its key.
-    pub(crate) fn push(&mut self, line: LineId, queued: Queued<W>) {
-        if let Origin::Client(id) = queued.origin {
-            self.clients.insert(id);
-        }
-        self.arrivals += 1;
-        self.len += 1;
-        self.bytes += queued.bytes;
-        let backlog = self.backlogs.entry(line.class).or_default();
-        backlog.room.take(queued.bytes);
-        let number = self.arrivals;
-        match self.keys.entry(queued.request.command.key().clone()) {
-            Entry::Occupied(followers) => followers.into_mut().push_back(Follower {
-                line,
-                number,
-                queued,
-            }),
-            Entry::Vacant(followers) => {
-                followers.insert(VecDeque::new());
-                self.lines
-                    .entry(line)
-                    .or_default()
-                    .push_back((number, queued));
-            }
-        }
+    fn offer(&self, line: Line, round: &mut Round) {
+        let first = self.lines.get(&line).and_then(BTreeSet::first);
+        let lines = round.0.entry(line.0).or_default();
+        lines.extend(first.map(|turn| (*turn, line)));
     }
 
-    /// Returns the turn of the first request in a line.
-    fn first_of(&self, line: LineId) -> Option<Turn> {
-        let (number, first) = self.lines.get(&line)?.front()?;
-        Some(first.turn(*number))
-    }
-
-    /// Takes the first request of a line if `may_start` accepts it, and gives the next ones their
-    /// `turns`. Returns the request with that verdict, or with its error if it has waited too long.
-    pub(crate) fn pop_if<T>(
-        &mut self,
-        id: LineId,
-        turns: &mut Turns,
-        now_ms: u64,
-        may_start: impl FnOnce(&Queued<W>) -> Option<T>,
-    ) -> Option<(Queued<W>, Result<T, RequestError>)> {
-        let line = self.lines.get_mut(&id)?;
-        let verdict = may_start(&line.front()?.1)?;
-        let (_, queued) = line.pop_front()?;
-        if line.is_empty() {
-            self.lines.remove(&id);
-        }
-        let joined = self.advance(queued.request.command.key());
-        for line in joined.filter(|it| *it != id).into_iter().chain([id]) {
-            self.add_turn(line, turns);
-        }
-        self.is_refusing = false;
-        let result = self.check_queued(&queued, now_ms);
-        self.forget(&queued, result.is_ok(), now_ms);
-        Some((queued, result.map(|()| verdict)))
-    }
-
-    /// Removes the requests that have waited too long, and returns their origins and errors.
-    pub(in crate::protocol::node) fn take_late(
-        &mut self,
-        now_ms: u64,
-    ) -> Vec<(Origin, RequestError)> {
-        let mut lines = std::mem::take(&mut self.lines);
-        let mut keys = std::mem::take(&mut self.keys);
-        let mut late = Vec::new();
-        let mut keep = |number: u64, queued: &Queued<W>| {
-            let Err(error) = self.check_queued(queued, now_ms) else {
-                return true;
-            };
-            self.forget(queued, false, now_ms);
-            late.push((number, queued.origin, error));
-            false
-        };
-        let mut vacated = Vec::new();
-        for line in lines.values_mut() {
-            line.retain(|(number, queued)| {
-                let is_kept = keep(*number, queued);
-                if !is_kept {
-                    vacated.push(queued.request.command.key().clone());
-                }
-                is_kept
-            });
-        }
-        lines.retain(|_, line| !line.is_empty());
-        // The hash order must not show in the results.
-        let mut followed: Vec<_> = keys.values_mut().filter(|it| !it.is_empty()).collect();
-        followed.sort_unstable_by_key(|followers| followers[0].number);
-        for followers in followed {
-            followers.retain(|follower| keep(follower.number, &follower.queued));
-        }
-        self.lines = lines;
-        self.keys = keys;
-        for key in vacated {
-            self.advance(&key);
-        }
-        late.sort_unstable_by_key(|(number, ..)| *number);
-        late.into_iter()
-            .map(|(_, origin, error)| (origin, error))
-            .collect()
-    }
-
-    /// Moves the next request for `key` into its line, and returns that line.
-    fn advance(&mut self, key: &Bytes) -> Option<LineId> {
-        let Some(next) = self.keys.get_mut(key).and_then(VecDeque::pop_front) else {
-            self.keys.remove(key);
-            if self.keys.is_empty() {
-                self.keys.shrink_to(KEPT_REQUESTS);
-            }
-            return None;
-        };
-        let line = self.lines.entry(next.line).or_default();
-        let position = line.partition_point(|(number, _)| *number < next.number);
-        line.insert(position, (next.number, next.queued));
-        Some(next.line)
-    }
-
-    fn note_overload(&mut self, queued: &Queued<W>, now_ms: u64) {
-        self.is_refusing = true;
-        let backlog = self.backlogs.entry(queued.class()).or_default();
-        backlog.overloaded_until_ms = now_ms + self.request_timeout_ms / 2;
-    }
-
-    fn forget(&mut self, queued: &Queued<W>, has_started: bool, now_ms: u64) {
-        let room = &mut self.backlogs.entry(queued.class()).or_default().room;
+    /// Removes a request. Returns it, and the line that the next request for its key has joined.
+    fn remove(&mut self, turn: Turn, has_started: bool, now_ms: u64) -> (Parked, Option<Line>) {
+        let (ticket, key, request) = self.requests.remove(&turn).expect("the request waits");
+        let room = &mut self.backlogs.entry(ticket.class()).or_default().room;
+        room.free(ticket.bytes);
         if has_started {
-            room.acknowledge(queued.bytes, self.rule, now_ms);
-        } else {
-            room.free(queued.bytes);
+            room.widen(ticket.bytes, self.rule, now_ms);
         }
-        if let Origin::Client(id) = queued.origin {
+        if let Origin::Client(id) = ticket.origin {
             self.clients.remove(&id);
         }
-        self.len -= 1;
-        self.bytes -= queued.bytes;
-        if self.is_empty() {
-            self.clients.shrink_to(KEPT_REQUESTS);
+        let line = self.lines.entry(ticket.line()).or_default();
+        line.remove(&turn);
+        if line.is_empty() {
+            self.lines.remove(&ticket.line());
         }
+
+        let turns = self.keys.get_mut(&key).expect("the key has a request");
+        turns.remove(turns.iter().take_while(|it| **it != turn).count());
+        let Some(&next) = turns.front() else {
+            self.keys.remove(&key);
+            return (request, None);
+        };
+        let line = self.requests[&next].0.line();
+        self.lines.entry(line).or_default().insert(next);
+        (request, Some(line))
+    }
+
+    fn schedule_review(&mut self, now_ms: u64) {
+        if self.is_empty() {
+            self.keys.shrink_to_fit();
+            self.clients.shrink_to_fit();
+        } else if self.due_ms.is_none() {
+            self.due_ms = Some(now_ms + self.rule.resend_ms.div_ceil(REVIEW_DIVISOR));
+        }
+    }
+
+    fn note_overload(&mut self, ticket: &Ticket, now_ms: u64) {
+        self.is_refusing = true;
+        let backlog = self.backlogs.entry(ticket.class()).or_default();
+        backlog.overloaded_until_ms = now_ms + self.rule.fresh_ms();
     }
 }

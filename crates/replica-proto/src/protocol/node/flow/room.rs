@@ -8,16 +8,16 @@ use crate::api::Config;
 
 /// The bytes that may always be in flight. Eight peers fill a link of 2 Mbit/s with that much for
 /// one second.
-pub(super) const LEAST_BYTES: usize = 32 << 10;
+pub(crate) const LEAST_BYTES: usize = 32 << 10;
 
 /// The most bytes in flight. A transport must be able to queue that much.
-const MOST_BYTES: usize = 16 << 20;
+pub(super) const MOST_BYTES: usize = 16 << 20;
 
 /// The size from which a message has a lane of its own, as in the TCP transport.
 const LARGE_BYTES: usize = 64 << 10;
 
-/// Acknowledgements that are closer than this part of the span share one record.
-const RECORDS_PER_SPAN: u64 = 64;
+/// A room changes in steps of about this part: of its span, and of its bytes.
+pub(super) const STEPS: usize = 64;
 
 /// Small and large messages have separate rooms, so that small ones do not wait for large ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,8 +47,9 @@ pub(crate) struct Rule {
     pub(crate) least_bytes: usize,
     /// How far back the acknowledgements count. A full room takes about this long to empty.
     pub(crate) span_ms: u64,
-    /// The time after which a driver may drop a message that it has not sent yet.
-    pub(crate) expiry_ms: u64,
+    /// The request timeout, and the retransmission timeout.
+    pub(crate) timeout_ms: u64,
+    pub(crate) resend_ms: u64,
 }
 
 impl Rule {
@@ -57,19 +58,24 @@ impl Rule {
         Self {
             least_bytes: LEAST_BYTES,
             span_ms: config.request_timeout_ms.div_ceil(4),
-            expiry_ms: config.request_timeout_ms,
+            timeout_ms: config.request_timeout_ms,
+            resend_ms: config.resend_ms,
         }
     }
 
     /// Returns the rule for a peer whose shortest round trip is `shortest_ms`. A room grows only if
     /// its span covers more than one round trip, so a distant peer gets up to twice the span.
     pub(crate) fn at_distance(self, shortest_ms: u64) -> Self {
+        let near_ms = self.timeout_ms.div_ceil(4);
         Self {
-            span_ms: shortest_ms
-                .saturating_mul(2)
-                .clamp(self.span_ms, 2 * self.span_ms),
+            span_ms: shortest_ms.saturating_mul(2).clamp(near_ms, 2 * near_ms),
             ..self
         }
+    }
+
+    /// Returns for how long an acknowledgement, a complaint or a refusal describes the present.
+    pub(super) const fn fresh_ms(self) -> u64 {
+        self.timeout_ms / 2
     }
 }
 
@@ -118,17 +124,16 @@ impl Room {
         self.in_flight += bytes;
     }
 
-    /// Frees bytes that were not acknowledged, and so do not enlarge the room.
     pub(crate) const fn free(&mut self, bytes: usize) {
         debug_assert!(bytes <= self.in_flight, "only bytes in flight are freed");
         self.in_flight -= bytes;
     }
 
-    pub(crate) fn acknowledge(&mut self, bytes: usize, rule: Rule, now_ms: u64) {
-        self.free(bytes);
+    /// Records that `bytes` have been acknowledged.
+    pub(crate) fn widen(&mut self, bytes: usize, rule: Rule, now_ms: u64) {
         self.acknowledged += bytes;
         match self.records.back_mut() {
-            Some((at_ms, sum)) if now_ms <= *at_ms + rule.span_ms / RECORDS_PER_SPAN => {
+            Some((at_ms, sum)) if now_ms <= *at_ms + rule.span_ms / STEPS as u64 => {
                 *sum += bytes;
             }
             _ => {

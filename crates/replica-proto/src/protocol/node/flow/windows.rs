@@ -1,131 +1,138 @@
 //! The requests that wait for other nodes.
+//!
+//! Their room bounds what the links cannot see: later phases, large replies, and the queue at the
+//! replica of a forwarded request.
 
 use std::collections::BTreeMap;
 
-use super::room::{Room, Rule, Size};
+use super::room::{Room, Rule, STEPS, Size};
 use crate::api::{Config, Level, NodeId};
 
-/// Waiting requests start in groups that take this part of a window, which saves CPU time.
-const GROUPS_PER_WINDOW: usize = 64;
+/// The coordinator, the size and the level of the requests that share a room. Each level has its own,
+/// because a slow replica stops the requests at `All` and must not stop the others.
+type WindowId = (NodeId, Size, u8);
 
-/// Names the requests that share a room. Each level has its own, because a slow replica stops the
-/// requests at `All` and must not stop the others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WindowId {
-    /// The node that coordinates the requests, or that has forwarded them if they are plain reads.
-    pub(crate) node: NodeId,
-    pub(crate) size: Size,
-    level: u8,
-}
-
-/// The room that one request has taken.
+/// The room that one request takes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Charge {
-    pub(crate) window: WindowId,
+    /// The node that coordinates the request.
+    pub(crate) node: NodeId,
+    pub(crate) size: Size,
     pub(crate) bytes: usize,
-    /// The generation of the window in which the room was taken.
+    level: Level,
+    /// When the room was taken, and in which generation of the window.
+    pub(crate) since_ms: u64,
     generation: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Windows {
     windows: BTreeMap<WindowId, Window>,
+    rule: Rule,
 }
 
 #[derive(Debug, Default)]
 struct Window {
     room: Room,
+    /// The number of requests, and when one last ended or was the first to start.
+    requests: usize,
+    progress_ms: u64,
     /// When a request last started or ended.
     active_ms: u64,
-    /// The bytes that were freed since the latest group.
+    /// The shortest time in which a request has succeeded.
+    shortest_ms: Option<u64>,
+    /// The bytes that were freed since the latest step.
     freed: usize,
     /// The requests of earlier generations take no room.
     generation: u64,
 }
 
-impl WindowId {
-    /// Returns the window of `node` for the same level and size.
-    pub(crate) const fn of(self, node: NodeId) -> Self {
-        Self { node, ..self }
-    }
-}
-
 impl Charge {
     pub(crate) const fn new(node: NodeId, level: Level, bytes: usize) -> Self {
-        let window = WindowId {
+        Self {
             node,
             size: Size::of(bytes),
-            level: level as u8,
-        };
-        Self {
-            window,
             bytes,
+            level,
+            since_ms: 0,
             generation: 0,
         }
+    }
+
+    const fn window(self) -> WindowId {
+        (self.node, self.size, self.level as u8)
     }
 }
 
 impl Windows {
-    pub(crate) fn has_room(&mut self, id: WindowId, rule: Rule, now_ms: u64) -> bool {
-        self.windows
-            .get_mut(&id)
-            .is_none_or(|window| window.room.is_open(0, rule, now_ms))
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            windows: BTreeMap::new(),
+            rule: Rule::new(config),
+        }
     }
 
-    pub(crate) fn in_flight(&self, id: WindowId) -> usize {
-        self.windows.get(&id).map_or(0, |it| it.room.in_flight())
-    }
-
-    /// Returns whether enough requests have ended, since this last returned `true`, to look for
-    /// waiting ones that may start.
-    pub(crate) fn take_freed_group(&mut self, id: WindowId) -> bool {
-        let Some(window) = self.windows.get_mut(&id) else {
+    pub(super) fn has_room(&mut self, charge: Charge, now_ms: u64) -> bool {
+        let Some(window) = self.windows.get_mut(&charge.window()) else {
             return true;
         };
-        let is_group = window.freed.saturating_mul(GROUPS_PER_WINDOW) >= window.room.in_flight();
-        if is_group {
-            window.freed = 0;
-        }
-        is_group
-    }
-
-    /// Empties a window in which no request has started or ended for a span.
-    ///
-    /// Its requests wait for something other than bandwidth, such as the replicas of one partition
-    /// or a session's writes. They must not hold up the others until they time out.
-    pub(crate) fn empty_if_stuck(&mut self, id: WindowId, rule: Rule, now_ms: u64) {
-        if let Some(window) = self.windows.get_mut(&id)
-            && now_ms > window.active_ms + rule.span_ms
-        {
+        // These requests wait for something other than bandwidth, such as the replicas of one
+        // partition or a session's writes. They must not hold up the others until they time out.
+        if now_ms > window.active_ms + self.rule.span_ms {
             window.room = Room::default();
             window.generation += 1;
         }
+        window.room.is_open(0, self.rule, now_ms)
+    }
+
+    /// Returns for how long `node` has ended none of the requests in one of its windows.
+    pub(super) fn silence_ms(&self, node: NodeId, now_ms: u64) -> u64 {
+        let windows = (self.windows).range((node, Size::Small, 0)..=(node, Size::Large, u8::MAX));
+        let waiting = windows.filter(|(_, window)| window.requests > 0);
+        let silences = waiting.map(|(_, window)| now_ms.saturating_sub(window.progress_ms));
+        silences.fold(0, u64::max)
     }
 
     pub(crate) fn take(&mut self, charge: &mut Charge, now_ms: u64) {
-        let window = self.windows.entry(charge.window).or_default();
+        let window = self.windows.entry(charge.window()).or_default();
+        if window.requests == 0 {
+            window.progress_ms = now_ms;
+        }
+        window.requests += 1;
         window.room.take(charge.bytes);
         window.active_ms = now_ms;
+        charge.since_ms = now_ms;
         charge.generation = window.generation;
     }
 
-    /// Frees the room of a request that has ended. Only a success enlarges the room.
-    pub(crate) fn free(&mut self, charge: Charge, is_success: bool, config: &Config, now_ms: u64) {
-        let window = self.windows.entry(charge.window).or_default();
-        let has_room = charge.generation == window.generation;
-        if has_room || is_success {
+    /// Frees the room of a request that has ended. Only a success widens the room.
+    ///
+    /// Returns whether enough was freed, since this last returned `true`, to start waiting requests.
+    /// Starting them in steps saves CPU time.
+    pub(crate) fn free(&mut self, charge: Charge, is_success: bool, now_ms: u64) -> bool {
+        let window = self.windows.entry(charge.window()).or_default();
+        window.requests -= 1;
+        window.progress_ms = now_ms;
+        if charge.generation == window.generation {
             window.active_ms = now_ms;
-        }
-        if !has_room {
-            return;
-        }
-        window.freed = window.freed.saturating_add(charge.bytes);
-        if is_success {
-            // The next request may go to more distant replicas.
-            let longest = Rule::new(config).at_distance(u64::MAX);
-            window.room.acknowledge(charge.bytes, longest, now_ms);
-        } else {
+            window.freed += charge.bytes;
             window.room.free(charge.bytes);
+            if is_success {
+                let ms = now_ms.saturating_sub(charge.since_ms);
+                let shortest_ms = window.shortest_ms.get_or_insert(ms);
+                *shortest_ms = ms.min(*shortest_ms);
+                // A request takes several round trips, so doubling alone would take too long. One
+                // that has met no queue counts twice.
+                let was_quick = 2 * ms <= 3 * *shortest_ms && ms < self.rule.span_ms;
+                window
+                    .room
+                    .widen(charge.bytes << u8::from(was_quick), self.rule, now_ms);
+            }
         }
+        let is_step = window.freed >= window.room.in_flight() / STEPS;
+        if is_step {
+            window.freed = 0;
+        }
+        is_step
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::Next;
-use super::replicas::{Replicas, Stay};
-use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
+use super::avoided::Avoided;
+use crate::api::{Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::protocol::node::flow::{Charge, Flow, Peers};
 use crate::protocol::resending::{Delivery, Resending};
 use crate::protocol::{NodeMessage, Now};
 
@@ -15,7 +16,8 @@ pub(super) struct Pending<P: Policy> {
     pub(super) owners: Vec<NodeId>,
     /// Which of the owners was asked last.
     pub(super) asked: usize,
-    pub(super) stay: Stay,
+    /// The room that the request has taken there.
+    pub(super) charge: Charge,
     /// The epoch of that replica. It executes the write only in this epoch.
     pub(super) epoch: Option<u64>,
     /// How many owners have refused one after the other, without a silent one between them.
@@ -62,75 +64,69 @@ impl<P: Policy> Pending<P> {
 
     /// Returns whether a retransmission is due. It is not while the replica takes this long for
     /// other requests too.
-    pub(super) fn take_due(&mut self, replicas: &Replicas, now_ms: u64) -> bool {
+    pub(super) fn take_due(&mut self, flow: &mut Flow, now_ms: u64) -> bool {
         if now_ms >= self.resending.due_ms {
-            let window = self.stay.charge.window;
-            let usual_ms = replicas.latest_delay_ms(window.node, window.size);
-            self.resending.postpone(self.stay.since_ms + 2 * usual_ms);
+            self.resending
+                .postpone(self.charge.since_ms + 2 * flow.usual_ms(self.charge));
         }
         self.resending.take_due(now_ms)
     }
 
     /// Returns the position of the next owner, one that makes progress if there is one.
-    fn next(&self, replicas: &Replicas, config: &Config, now_ms: u64) -> usize {
+    fn next(&self, avoided: &Avoided, flow: &Flow, now_ms: u64) -> usize {
         let count = self.owners.len();
-        let others = (1..count).map(|step| self.owners[(self.asked + step) % count]);
-        let position = replicas.choose(others, self.stay.charge.window.size, config, now_ms);
-        (self.asked + 1 + position.unwrap_or(0)) % count
+        let others: Peers = (1..count)
+            .map(|step| self.owners[(self.asked + step) % count])
+            .collect();
+        (self.asked + 1 + avoided.choose(&others, self.charge.size, flow, now_ms)) % count
     }
 
     /// Returns whether another copy of the request would only add to a queue.
     pub(super) fn is_copy_useless(
         &self,
         delivery: Delivery,
-        replicas: &Replicas,
-        config: &Config,
+        avoided: &Avoided,
+        flow: &Flow,
         now_ms: u64,
     ) -> bool {
         let replica = self.owners[self.asked];
-        let next = self.owners[self.next(replicas, config, now_ms)];
-        if self.is_cut || delivery == Delivery::Lagging || replicas.is_avoided(replica) {
+        if self.is_cut || delivery == Delivery::Lagging || avoided.contains(replica) {
             false
         } else if self.forwarded.command.is_write() {
-            // Only a sloppy write can complete elsewhere without a reply from this replica.
-            let may_leave = self.forwarded.level == Level::Sloppy
-                && replicas.outruns(next, &self.stay, config, now_ms);
-            !may_leave && (delivery == Delivery::InFlight || replicas.is_congested(replica, now_ms))
+            delivery == Delivery::InFlight || flow.links.is_busy(replica, now_ms)
         } else {
-            replicas.is_congested(next, now_ms)
+            let next = self.owners[self.next(avoided, flow, now_ms)];
+            flow.links.is_busy(next, now_ms)
         }
     }
 
     /// Returns whether a request that a busy replica has refused stands a chance at the next one.
-    pub(super) fn has_alternative(
-        &self,
-        replicas: &Replicas,
-        config: &Config,
-        now_ms: u64,
-    ) -> bool {
-        let next = self.owners[self.next(replicas, config, now_ms)];
-        now_ms + config.resend_ms < self.deadline_ms
-            && !replicas.is_avoided(next)
-            && !replicas.is_congested(next, now_ms)
+    pub(super) fn has_alternative(&self, avoided: &Avoided, flow: &Flow, now_ms: u64) -> bool {
+        let next = self.owners[self.next(avoided, flow, now_ms)];
+        now_ms + flow.links.rule.resend_ms < self.deadline_ms
+            && !avoided.contains(next)
+            && !flow.links.is_busy(next, now_ms)
+    }
+
+    /// Frees the request's room at its replica.
+    pub(super) fn end_stay(&self, is_success: bool, flow: &mut Flow, now_ms: u64) {
+        flow.end_stay(self.charge, is_success, now_ms);
     }
 
     /// Turns to the [next](Self::next) owner.
     pub(super) fn ask_next(
         &mut self,
         epochs: &BTreeMap<NodeId, u64>,
-        replicas: &mut Replicas,
-        config: &Config,
-        now: Now,
+        avoided: &Avoided,
+        flow: &mut Flow,
+        now_ms: u64,
     ) {
-        let now_ms = now.elapsed_ms;
-        replicas.end(self.stay, false, config, now_ms);
-        self.asked = self.next(replicas, config, now_ms);
-        let replica = self.owners[self.asked];
-        self.epoch = epochs.get(&replica).copied();
-        self.stay.charge.window.node = replica;
-        self.stay.since_ms = now_ms;
+        self.end_stay(false, flow, now_ms);
+        self.asked = self.next(avoided, flow, now_ms);
+        self.charge.node = self.owners[self.asked];
+        self.epoch = epochs.get(&self.charge.node).copied();
         self.resending.sent_ms = now_ms;
-        replicas.begin(&mut self.stay);
+        flow.windows.take(&mut self.charge, now_ms);
     }
 
     /// Builds the message to the current replica, with the remaining time as its timeout.

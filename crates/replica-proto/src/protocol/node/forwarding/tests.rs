@@ -24,6 +24,57 @@ fn config() -> Config {
     config
 }
 
+/// The forwarded requests of a node, and their room.
+struct Forwarder {
+    inner: Forwards<Lww>,
+    flow: Flow,
+}
+
+impl Forwarder {
+    fn new(random: u64) -> Self {
+        Self {
+            inner: Forwards::new(random),
+            flow: Flow::new(&config(), random),
+        }
+    }
+
+    fn start(&mut self, id: u64, request: Request, config: &Config) -> Option<Next<Lww>> {
+        let (request, owners) = ((RequestId(id), request), OWNERS.to_vec());
+        self.inner.start(
+            request,
+            PartitionId(7),
+            owners,
+            config,
+            &mut self.flow,
+            START,
+        )
+    }
+
+    fn note_answer(
+        &mut self,
+        from: NodeId,
+        number: u64,
+        result: Answer<Lww>,
+        now: Now,
+    ) -> Option<Next<Lww>> {
+        self.inner
+            .note_answer(from, number, result, &mut self.flow, now)
+    }
+
+    fn note_epoch(&mut self, from: NodeId, number: u64, epoch: u64, now: Now) -> Option<Next<Lww>> {
+        self.inner
+            .note_epoch(from, number, epoch, &mut self.flow, now)
+    }
+
+    fn expire(&mut self, unacknowledged: &Unacknowledged, now: Now) -> Vec<Next<Lww>> {
+        self.inner.expire(unacknowledged, &mut self.flow, now)
+    }
+
+    fn set_suspected(&mut self, node: NodeId, is_suspected: bool) {
+        self.inner.set_suspected(node, is_suspected, &mut self.flow);
+    }
+}
+
 fn get() -> Request {
     Request::new(Command::get(Bytes::from_static(b"k")), Level::One)
 }
@@ -33,10 +84,8 @@ fn put() -> Request {
     Request::new(put, Level::One)
 }
 
-fn ask(forwards: &mut Forwards<Lww>, id: u64, request: Request) -> Option<Next<Lww>> {
-    let id = RequestId(id);
-    let owners = OWNERS.to_vec();
-    forwards.start(id, PartitionId(7), owners, request, &config(), START)
+fn ask(forwards: &mut Forwarder, id: u64, request: Request) -> Option<Next<Lww>> {
+    forwards.start(id, request, &config())
 }
 
 /// Returns the destination, number, epoch and timeout of a forwarded request.
@@ -82,17 +131,17 @@ const fn unreachable(may_take_effect: bool) -> Answer<Lww> {
 
 #[test]
 fn the_preferred_owner_that_can_be_reached_is_asked() {
-    let mut forwards = Forwards::new(1);
-    let first = |forwards: &mut Forwards<Lww>, id| sent(ask(forwards, id, get())).0;
+    let mut forwards = Forwarder::new(1);
+    let first = |forwards: &mut Forwarder, id| sent(ask(forwards, id, get())).0;
     assert_eq!(first(&mut forwards, 1), OWNERS[0]);
-    forwards.set_reachable(OWNERS[0], false);
+    forwards.inner.set_reachable(OWNERS[0], false);
     assert_eq!(first(&mut forwards, 2), OWNERS[1]);
-    forwards.set_reachable(OWNERS[0], true);
+    forwards.inner.set_reachable(OWNERS[0], true);
     assert_eq!(first(&mut forwards, 3), OWNERS[0]);
     // Hints may be wrong.
     OWNERS
         .into_iter()
-        .for_each(|owner| forwards.set_reachable(owner, false));
+        .for_each(|owner| forwards.inner.set_reachable(owner, false));
     assert_eq!(first(&mut forwards, 4), OWNERS[0]);
 }
 
@@ -100,12 +149,8 @@ fn the_preferred_owner_that_can_be_reached_is_asked() {
 fn no_more_are_pending_than_the_limit() {
     let mut config = config();
     config.max_pending = 2;
-    let mut forwards = Forwards::<Lww>::new(1);
-    let mut ask = |id| {
-        let id = RequestId(id);
-        let owners = OWNERS.to_vec();
-        forwards.start(id, PartitionId(7), owners, get(), &config, START)
-    };
+    let mut forwards = Forwarder::new(1);
+    let mut ask = |id| forwards.start(id, get(), &config);
     assert_ne!(sent(ask(1)).1, sent(ask(2)).1, "each has its number");
     let pending = 2;
     let limit = 2;
@@ -115,26 +160,25 @@ fn no_more_are_pending_than_the_limit() {
 
 #[test]
 fn an_owner_is_told_how_much_time_is_left() {
-    let mut forwards = Forwards::new(1);
-    assert_eq!(forwards.next_due(), None);
+    let mut forwards = Forwarder::new(1);
+    assert_eq!(forwards.inner.next_due(), None);
     let (_, number, _, left) = sent(ask(&mut forwards, 1, get()));
-    assert_eq!((left, forwards.next_due()), (Some(1_000), Some(200)));
-    let again = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), &config(), at(150));
+    assert_eq!((left, forwards.inner.next_due()), (Some(1_000), Some(200)));
+    let again = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), at(150));
     assert_eq!(sent(again).3, Some(950));
     let (.., left) = sent(ask(&mut forwards, 2, get().within(50)));
-    assert_eq!((left, forwards.next_due()), (Some(50), Some(150)));
+    assert_eq!((left, forwards.inner.next_due()), (Some(50), Some(150)));
     let (.., left) = sent(ask(&mut forwards, 3, get().within(5_000)));
     assert_eq!(left, Some(1_000), "no longer than the limit");
 }
 
 #[test]
 fn a_refusal_turns_to_the_next_owner_until_all_have_refused() {
-    let mut forwards = Forwards::new(1);
+    let mut forwards = Forwarder::new(1);
     let (to, number, ..) = sent(ask(&mut forwards, 1, get()));
     assert_eq!(to, OWNERS[0]);
-    let refuse = |forwards: &mut Forwards<Lww>, by| {
-        forwards.note_answer(by, number, refusal(by), &config(), START)
-    };
+    let refuse =
+        |forwards: &mut Forwarder, by| forwards.note_answer(by, number, refusal(by), START);
     assert_eq!(sent(refuse(&mut forwards, OWNERS[0])).0, OWNERS[1]);
     assert!(
         refuse(&mut forwards, OWNERS[0]).is_none(),
@@ -148,19 +192,14 @@ fn a_refusal_turns_to_the_next_owner_until_all_have_refused() {
 
 #[test]
 fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
-    let mut forwards = Forwards::new(1);
-    forwards.set_reachable(OWNERS[1], false);
+    let mut forwards = Forwarder::new(1);
+    forwards.inner.set_reachable(OWNERS[1], false);
     let (_, number, ..) = sent(ask(&mut forwards, 1, get()));
     for now in [200, 400, 800].map(at) {
-        let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), &config(), now);
+        let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), now);
         assert_eq!(sent(next).0, OWNERS[2]);
         assert_eq!(
-            sent(
-                forwards
-                    .expire(&Unacknowledged::default(), &config(), now)
-                    .pop()
-            )
-            .0,
+            sent(forwards.expire(&Unacknowledged::default(), now).pop()).0,
             OWNERS[0]
         );
     }
@@ -168,36 +207,31 @@ fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
 
 #[test]
 fn write_that_has_moved_on_outlasts_a_timeout_at_its_first_replica() {
-    let mut forwards = Forwards::<Lww>::new(7);
+    let mut forwards = Forwarder::new(7);
     let mut sloppy = put();
     sloppy.level = Level::Sloppy;
     let (first, number, ..) = sent(ask(&mut forwards, 1, sloppy));
-    let mut due = forwards.expire(&Unacknowledged::default(), &config(), at(300));
+    let mut due = forwards.expire(&Unacknowledged::default(), at(300));
     let (second, ..) = sent(due.pop());
     assert_ne!(first, second);
-    let next = forwards.note_answer(first, number, late(false), &config(), at(700));
+    let next = forwards.note_answer(first, number, late(false), at(700));
     assert!(next.is_none());
-    let last = forwards.note_answer(second, number, written(1), &config(), at(750));
+    let last = forwards.note_answer(second, number, written(1), at(750));
     assert_eq!(reply(last), (1, written(1)));
 }
 
 /// The first replica may have executed the write before it became unreachable.
 #[test]
 fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
-    let mut forwards = Forwards::<Lww>::new(7);
+    let mut forwards = Forwarder::new(7);
     let named = put().named(OperationId::new(5));
     let (first, number, ..) = sent(ask(&mut forwards, 1, named));
     // It is silent, so the others are asked for the write that it may have made, and they refuse.
-    let (second, ..) = sent(
-        forwards
-            .expire(&Unacknowledged::default(), &config(), at(200))
-            .pop(),
-    );
+    let (second, ..) = sent(forwards.expire(&Unacknowledged::default(), at(200)).pop());
     assert_ne!(first, second);
-    let (third, ..) =
-        sent(forwards.note_answer(second, number, refusal(second), &config(), at(201)));
-    let (again, ..) = sent(forwards.note_answer(third, number, refusal(third), &config(), at(202)));
-    let last = forwards.note_answer(again, number, refusal(again), &config(), at(203));
+    let (third, ..) = sent(forwards.note_answer(second, number, refusal(second), at(201)));
+    let (again, ..) = sent(forwards.note_answer(third, number, refusal(third), at(202)));
+    let last = forwards.note_answer(again, number, refusal(again), at(203));
     let denied = 0;
     let owners = OWNERS.len();
     let unknown = RequestError::OutcomeUnknown { denied, owners };
@@ -206,60 +240,60 @@ fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
     let named = put().named(OperationId::new(6));
     let (mut asked, number, ..) = sent(ask(&mut forwards, 2, named));
     for _ in 1..OWNERS.len() {
-        (asked, ..) = sent(forwards.note_answer(asked, number, refusal(asked), &config(), at(210)));
+        (asked, ..) = sent(forwards.note_answer(asked, number, refusal(asked), at(210)));
     }
-    let last = forwards.note_answer(asked, number, refusal(asked), &config(), at(211));
+    let last = forwards.note_answer(asked, number, refusal(asked), at(211));
     assert_eq!(reply(last), (2, refusal(asked)));
 }
 
 #[test]
 fn reply_from_any_replica_completes_the_request() {
-    let mut forwards = Forwards::new(1);
+    let mut forwards = Forwarder::new(1);
     let (_, number, ..) = sent(ask(&mut forwards, 1, get()));
-    let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), &config(), START);
+    let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), START);
     assert_eq!(sent(next).0, OWNERS[1]);
     // A copy of the question reaches the first owner once it is up again.
-    let answer = forwards.note_answer(OWNERS[0], number, written(5), &config(), START);
+    let answer = forwards.note_answer(OWNERS[0], number, written(5), START);
     assert_eq!(reply(answer), (1, written(5)));
     // An error that no other owner can mend is passed on at once.
     let (_, number, ..) = sent(ask(&mut forwards, 2, put()));
     let error = || Err(RequestError::TimestampNeeded);
-    let answer = forwards.note_answer(OWNERS[0], number, error(), &config(), START);
+    let answer = forwards.note_answer(OWNERS[0], number, error(), START);
     assert_eq!(reply(answer), (2, error()));
 }
 
 #[test]
 fn write_is_resent_only_in_the_first_epoch_that_its_replica_reports() {
-    let mut forwards = Forwards::new(1);
+    let mut forwards = Forwarder::new(1);
     let (_, number, life, _) = sent(ask(&mut forwards, 1, put()));
     assert_eq!(life, None);
-    let other = forwards.note_epoch(OWNERS[1], number, 20, &config(), START);
+    let other = forwards.note_epoch(OWNERS[1], number, 20, START);
     assert!(other.is_none(), "it was not asked");
-    let told = sent(forwards.note_epoch(OWNERS[0], number, 10, &config(), START));
+    let told = sent(forwards.note_epoch(OWNERS[0], number, 10, START));
     assert_eq!(told, (OWNERS[0], number, Some(10), Some(1_000)));
-    let copy = forwards.note_epoch(OWNERS[0], number, 10, &config(), START);
+    let copy = forwards.note_epoch(OWNERS[0], number, 10, START);
     assert!(copy.is_none(), "it was sent to that life");
     let (.., life, _) = sent(ask(&mut forwards, 2, put()));
     assert_eq!(life, Some(10), "lives are remembered");
-    let elsewhere = forwards.note_epoch(OWNERS[1], number, 21, &config(), START);
+    let elsewhere = forwards.note_epoch(OWNERS[1], number, 21, START);
     assert!(elsewhere.is_none(), "another owner starts again");
-    let next = forwards.note_epoch(OWNERS[0], number, 11, &config(), START);
+    let next = forwards.note_epoch(OWNERS[0], number, 11, START);
     assert_eq!(reply(next), (1, unreachable(true)));
-    let refused = forwards.note_answer(OWNERS[0], number + 1, refusal(OWNERS[0]), &config(), START);
+    let refused = forwards.note_answer(OWNERS[0], number + 1, refusal(OWNERS[0]), START);
     assert_eq!(sent(refused).2, Some(21), "the latest life of the second");
 }
 
 #[test]
 fn epoch_of_an_unavailable_replica_is_requested_again() {
-    type Hint = fn(&mut Forwards<Lww>, bool);
+    type Hint = fn(&mut Forwarder, bool);
     let hints: [Hint; 2] = [
-        |forwards, is_gone| forwards.set_reachable(OWNERS[0], !is_gone),
+        |forwards, is_gone| forwards.inner.set_reachable(OWNERS[0], !is_gone),
         |forwards, is_gone| forwards.set_suspected(OWNERS[0], is_gone),
     ];
     for hint in hints {
-        let mut forwards = Forwards::new(1);
+        let mut forwards = Forwarder::new(1);
         let (_, number, ..) = sent(ask(&mut forwards, 1, put()));
-        let told = sent(forwards.note_epoch(OWNERS[0], number, 10, &config(), START));
+        let told = sent(forwards.note_epoch(OWNERS[0], number, 10, START));
         assert_eq!((told.0, told.2), (OWNERS[0], Some(10)));
         hint(&mut forwards, false);
         let (.., life, _) = sent(ask(&mut forwards, 2, put()));
@@ -268,7 +302,7 @@ fn epoch_of_an_unavailable_replica_is_requested_again() {
         hint(&mut forwards, false);
         let (_, number, life, _) = sent(ask(&mut forwards, 3, put()));
         assert_eq!(life, None, "it may have ended meanwhile");
-        let again = sent(forwards.note_epoch(OWNERS[0], number, 11, &config(), START));
+        let again = sent(forwards.note_epoch(OWNERS[0], number, 11, START));
         assert_eq!((again.0, again.2), (OWNERS[0], Some(11)));
     }
 }
@@ -277,9 +311,9 @@ fn epoch_of_an_unavailable_replica_is_requested_again() {
 fn retransmissions_back_off_until_the_deadline() {
     for (request, next_owner) in [(get(), OWNERS[1]), (put(), OWNERS[0])] {
         let is_write = request.command.is_write();
-        let mut forwards = Forwards::new(1);
+        let mut forwards = Forwarder::new(1);
         let (_, number, ..) = sent(ask(&mut forwards, 1, request));
-        let mut expire = |ms| forwards.expire(&Unacknowledged::default(), &config(), at(ms));
+        let mut expire = |ms| forwards.expire(&Unacknowledged::default(), at(ms));
         assert!(expire(199).is_empty());
         let again = sent(expire(200).pop());
         assert_eq!(again, (next_owner, number, None, Some(900)));
@@ -291,24 +325,19 @@ fn retransmissions_back_off_until_the_deadline() {
         let given_up = reply(expire(1_100).pop());
         assert_eq!(given_up, (1, late(is_write)));
         assert!(expire(9_999).is_empty());
-        assert_eq!(forwards.next_due(), None);
+        assert_eq!(forwards.inner.next_due(), None);
     }
 }
 
 #[test]
 fn timeout_and_unreachable_replicas_give_different_errors() {
-    let mut forwards = Forwards::new(1);
-    let given_up = |forwards: &mut Forwards<Lww>| {
+    let mut forwards = Forwarder::new(1);
+    let given_up = |forwards: &mut Forwarder| {
         ask(forwards, 1, put());
-        reply(
-            forwards
-                .expire(&Unacknowledged::default(), &config(), at(1_100))
-                .pop(),
-        )
-        .1
+        reply(forwards.expire(&Unacknowledged::default(), at(1_100)).pop()).1
     };
     for owner in &OWNERS[..2] {
-        forwards.set_reachable(*owner, false);
+        forwards.inner.set_reachable(*owner, false);
     }
     forwards.set_suspected(OWNERS[2], true);
     assert_eq!(
@@ -316,19 +345,19 @@ fn timeout_and_unreachable_replicas_give_different_errors() {
         late(true),
         "a suspicion says nothing"
     );
-    forwards.set_reachable(OWNERS[2], false);
+    forwards.inner.set_reachable(OWNERS[2], false);
     assert_eq!(given_up(&mut forwards), unreachable(true));
 }
 
 #[test]
 fn requests_go_around_a_suspect_if_others_will_do() {
-    let mut forwards = Forwards::new(1);
+    let mut forwards = Forwarder::new(1);
     forwards.set_suspected(OWNERS[0], true);
     assert_eq!(sent(ask(&mut forwards, 1, put())).0, OWNERS[1]);
     assert_eq!(sent(ask(&mut forwards, 2, get())).0, OWNERS[1]);
-    let again = |forwards: &mut Forwards<Lww>, ms| {
+    let again = |forwards: &mut Forwarder, ms| {
         let sent = forwards
-            .expire(&Unacknowledged::default(), &config(), at(ms))
+            .expire(&Unacknowledged::default(), at(ms))
             .into_iter()
             .map(|next| sent(Some(next)));
         sent.map(|(to, ..)| to).collect::<Vec<_>>()
@@ -350,57 +379,41 @@ fn requests_go_around_a_suspect_if_others_will_do() {
 
 #[test]
 fn a_read_goes_round_among_its_owners() {
-    let mut forwards = Forwards::new(1);
+    let mut forwards = Forwarder::new(1);
     ask(&mut forwards, 1, get());
-    let asked = [200, 400, 800].map(|ms| {
-        sent(
-            forwards
-                .expire(&Unacknowledged::default(), &config(), at(ms))
-                .pop(),
-        )
-        .0
-    });
+    let asked =
+        [200, 400, 800].map(|ms| sent(forwards.expire(&Unacknowledged::default(), at(ms)).pop()).0);
     assert_eq!(asked, [OWNERS[1], OWNERS[2], OWNERS[0]]);
 }
 
 /// The report may predate a restart of the forwarding node.
 #[test]
 fn epoch_reported_for_no_pending_request_is_ignored() {
-    let mut asker = Forwards::<Lww>::new(2);
+    let mut asker = Forwarder::new(2);
     let (owner, number, ..) = sent(ask(&mut asker, 1, put()));
-    assert!(
-        asker
-            .note_epoch(owner, number + 1, 10, &config(), START)
-            .is_none()
-    );
+    assert!(asker.note_epoch(owner, number + 1, 10, START).is_none());
     let (.., life, _) = sent(ask(&mut asker, 2, put()));
     assert_eq!(life, None);
 }
 
 #[test]
 fn each_start_has_its_own_boot_id() {
-    let lives = [1, 2, 3].map(|random| Forwards::<Lww>::new(random).boot_id);
+    let lives = [1, 2, 3].map(|random| Forwarder::new(random).boot_id);
     assert!(lives[0] != lives[1] && lives[1] != lives[2]);
 }
 
 #[test]
 fn a_read_goes_round_also_where_every_owner_is_suspected() {
-    let mut forwards = Forwards::new(1);
+    let mut forwards = Forwarder::new(1);
     for owner in OWNERS {
         forwards.set_suspected(owner, true);
     }
     assert_eq!(sent(ask(&mut forwards, 1, get())).0, OWNERS[0]);
-    assert_eq!(forwards.sent_again(), 0);
-    let asked = [200, 400, 800].map(|ms| {
-        sent(
-            forwards
-                .expire(&Unacknowledged::default(), &config(), at(ms))
-                .pop(),
-        )
-        .0
-    });
+    assert_eq!(forwards.inner.sent_again(), 0);
+    let asked =
+        [200, 400, 800].map(|ms| sent(forwards.expire(&Unacknowledged::default(), at(ms)).pop()).0);
     assert_eq!(asked, [OWNERS[1], OWNERS[2], OWNERS[0]]);
-    assert_eq!(forwards.sent_again(), 3);
+    assert_eq!(forwards.inner.sent_again(), 3);
 }
 
 /// A write with an idempotency key is retried after each restart of its replica, and may have been
@@ -408,19 +421,18 @@ fn a_read_goes_round_also_where_every_owner_is_suspected() {
 #[test]
 fn refusals_after_a_replica_restart_leave_the_outcome_unknown() {
     for lives in 1..=3 {
-        let mut forwards = Forwards::<Lww>::new(1);
+        let mut forwards = Forwarder::new(1);
         let named = put().named(OperationId::new(5));
         let (mut asked, number, life, _) = sent(ask(&mut forwards, 1, named));
         assert_eq!(life, None);
         for life in 0..lives {
-            let again = sent(forwards.note_epoch(asked, number, 10 + life, &config(), START));
+            let again = sent(forwards.note_epoch(asked, number, 10 + life, START));
             assert_eq!((again.0, again.2), (asked, Some(10 + life)));
         }
         for _ in 1..OWNERS.len() {
-            (asked, ..) =
-                sent(forwards.note_answer(asked, number, refusal(asked), &config(), START));
+            (asked, ..) = sent(forwards.note_answer(asked, number, refusal(asked), START));
         }
-        let last = reply(forwards.note_answer(asked, number, refusal(asked), &config(), START));
+        let last = reply(forwards.note_answer(asked, number, refusal(asked), START));
         let denied = 0;
         let owners = OWNERS.len();
         let expected = match lives {
@@ -434,16 +446,16 @@ fn refusals_after_a_replica_restart_leave_the_outcome_unknown() {
 #[test]
 fn congestion_postpones_a_copy_unless_the_connection_has_changed() {
     for (request, is_cut) in [(get(), false), (get(), true), (put(), false), (put(), true)] {
-        let mut forwards = Forwards::new(1);
+        let mut forwards = Forwarder::new(1);
         for owner in OWNERS {
-            forwards.replicas.note_congestion(owner, u64::MAX);
+            forwards.flow.links.note_busy(owner, 500);
         }
         sent(ask(&mut forwards, 1, request));
         if is_cut {
-            forwards.set_reachable(OWNERS[0], false);
-            forwards.set_reachable(OWNERS[0], true);
+            forwards.inner.set_reachable(OWNERS[0], false);
+            forwards.inner.set_reachable(OWNERS[0], true);
         }
-        let copies = forwards.expire(&Unacknowledged::default(), &config(), at(500));
+        let copies = forwards.expire(&Unacknowledged::default(), at(500));
         assert_eq!(copies.len(), usize::from(is_cut));
     }
 }

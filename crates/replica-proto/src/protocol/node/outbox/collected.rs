@@ -11,22 +11,19 @@ use std::collections::BTreeMap;
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
-use super::room::Size;
-use super::traffic::RANGE_BYTES;
+use super::traffic::{Measured, RANGE_BYTES};
 use crate::api::{Config, PartitionId, Policy};
 use crate::protocol::message::batches::MAX_BATCH;
+use crate::protocol::node::flow::{LEAST_BYTES, Size};
 use crate::protocol::{Envelope, Message, MessageOf, NodeMessage, StoreListing};
 
 /// The most bytes in a batch of several keys. Two such batches fit into the least room.
-const MOST_BYTES: usize = 16 << 10;
+const MOST_BYTES: usize = LEAST_BYTES / 2;
 
 /// The most overwritten writes that one batch covers.
 const MOST_OVERWRITTEN: usize = 1 << 10;
 
 type Delta<P> = KeyListing<bytes::Bytes, <P as Policy>::Cell>;
-
-/// A message and its size.
-pub(super) type Measured<P> = (MessageOf<P>, usize);
 
 /// The limits of a batch.
 #[derive(Debug, Clone, Copy)]
@@ -101,14 +98,11 @@ impl<P: Policy> Collected<P> {
         Some(std::mem::replace(batch, Batch::new(push)).into_message())
     }
 
-    /// Takes the next batch of a [`Size`], if it `has_room` for its bytes.
-    pub(super) fn take(
-        &mut self,
-        mut has_room: impl FnMut(Size, usize) -> bool,
-    ) -> Option<Measured<P>> {
+    /// Takes the next batch of a [`Size`], if that `has_room`.
+    pub(super) fn take(&mut self, mut has_room: impl FnMut(Size) -> bool) -> Option<Measured<P>> {
         Size::ALL.into_iter().find_map(|size| {
             let next = self.batches[size as usize].first_entry()?;
-            has_room(size, next.get().message_bytes()).then(|| next.remove().into_message())
+            has_room(size).then(|| next.remove().into_message())
         })
     }
 
@@ -158,12 +152,8 @@ impl<P: Policy> Batch<P> {
         None
     }
 
-    const fn message_bytes(&self) -> usize {
-        self.bytes + self.overwritten * RANGE_BYTES
-    }
-
     fn into_message(mut self) -> Measured<P> {
-        let bytes = self.message_bytes();
+        let bytes = self.bytes + self.overwritten * RANGE_BYTES;
         let mut last = self.pushes.pop().expect("no batch is empty");
         last.cover_overwritten();
         if !self.pushes.is_empty()
@@ -324,7 +314,7 @@ mod tests {
             let mut sent = Vec::new();
             sent.extend(collected.add((earlier, 1), limits));
             sent.extend(collected.add((later, 1), limits));
-            sent.extend(collected.take(|_, _| true));
+            sent.extend(collected.take(|_| true));
             assert_eq!(sent.len() == 1, senders[0] == senders[1], "row {row}");
             let envelopes = sent.iter().filter_map(|(it, _)| it.envelope());
             let values: usize = envelopes.map(|(_, it)| it.message.listings().len()).sum();

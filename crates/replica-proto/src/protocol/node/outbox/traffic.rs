@@ -4,31 +4,19 @@ use crdt::store::{Claim, Listing};
 
 use crate::api::panics::caught;
 use crate::api::{Mode, Outcome, Policy};
+use crate::protocol::message::is_bulk;
+use crate::protocol::node::flow::{HEADER_BYTES, Signal, Traffic};
 use crate::protocol::{HintMessage, Message, MessageOf, NodeMessage, StoreListing};
-
-/// The approximate size of a request or a write without its key and value.
-pub(crate) const HEADER_BYTES: usize = 128;
 
 /// The approximate size of a range of events.
 pub(super) const RANGE_BYTES: usize = 8;
 
-/// Why a message is sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Traffic {
-    /// A request may wait for the message.
-    Awaited,
-    /// No request waits for the message, and the receiver can fetch its contents.
-    Push,
-}
+/// A message and its size.
+pub(super) type Measured<P> = (MessageOf<P>, usize);
 
-/// Returns the kind and the size of a message, or `None` if it needs no room.
-///
-/// A small reply needs none, because the room of its request bounds it. Neither do the messages of
-/// anti-entropy, which their receiver paces, nor those about the layout.
-pub(super) fn of<P: Policy>(message: &MessageOf<P>) -> Option<(Traffic, usize)> {
-    let traffic = message.traffic()?;
-    let bytes = caught::<P, _>(|| bytes_of::<P>(message));
-    Some((traffic, bytes.unwrap_or(HEADER_BYTES)))
+pub(super) fn measure<P: Policy>(message: MessageOf<P>) -> Measured<P> {
+    let bytes = caught::<P, _>(|| bytes_of::<P>(&message));
+    (message, bytes.unwrap_or(HEADER_BYTES))
 }
 
 impl<C, W> NodeMessage<C, W> {
@@ -41,7 +29,29 @@ impl<C, W> NodeMessage<C, W> {
         self.traffic().is_some()
     }
 
-    const fn traffic(&self) -> Option<Traffic> {
+    /// Returns whether this message only confirms or reports something, so that a driver should let it
+    /// overtake the data that waits for a full link.
+    ///
+    /// Each phase of a request would otherwise wait for the queues of both directions.
+    pub const fn is_control(&self) -> bool {
+        let is_reply = match self {
+            Self::Partition { envelope, .. } | Self::Replication { envelope, .. } => {
+                !is_bulk(&envelope.message) && !matches!(envelope.message, Message::Prepare { .. })
+            }
+            Self::Signal(signal) => !matches!(signal, Signal::Mark(..)),
+            _ => matches!(
+                self,
+                Self::Answer { .. } | Self::Life { .. } | Self::Layout(_)
+            ),
+        };
+        is_reply && self.traffic().is_none()
+    }
+
+    /// Returns `None` if the message needs no room on its link.
+    ///
+    /// A small reply needs none, because the room of its request bounds it. Fetched entries have taken
+    /// room at their receiver.
+    pub(super) const fn traffic(&self) -> Option<Traffic> {
         match self {
             Self::Partition { envelope, .. } | Self::Replication { envelope, .. } => {
                 of_replication(&envelope.message)
