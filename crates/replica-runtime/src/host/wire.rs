@@ -56,6 +56,12 @@ pub trait WireFormat: Serialize + DeserializeOwned {
     fn follows_large_messages(&self) -> bool {
         false
     }
+
+    /// Returns the [`NodeMessage::is_control`] of the protocol message, which becomes
+    /// [`Frame::is_control`]. The default is `false`.
+    fn is_control(&self) -> bool {
+        false
+    }
 }
 
 /// Encodes a message without copying its large values.
@@ -77,6 +83,7 @@ pub fn encode_pieces(message: &impl WireFormat, min_bytes: usize) -> Frame {
         HEADER_BYTES + weight.saturating_sub(in_pieces),
     );
     frame.follows_large = message.follows_large_messages();
+    frame.is_control = message.is_control();
     frame
 }
 

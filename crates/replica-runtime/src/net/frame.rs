@@ -20,6 +20,7 @@ pub struct Frame {
     first: Bytes,
     rest: Vec<Bytes>,
     pub(crate) follows_large: bool,
+    pub(crate) is_control: bool,
     expires_at: Option<Instant>,
 }
 
@@ -52,6 +53,12 @@ impl Frame {
     /// node cannot limit the large values in flight, and may overfill a slow link with them.
     pub const fn follows_large_frames(&self) -> bool {
         self.follows_large
+    }
+
+    /// Returns whether the frame only confirms or reports something, and should overtake the data
+    /// that waits for a full link.
+    pub const fn is_control(&self) -> bool {
+        self.is_control
     }
 
     /// Returns the time from which the frame is of no use, because its request has ended.

@@ -7,9 +7,10 @@
 //!
 //! # Connections
 //!
-//! A node dials each peer twice. It sends messages only on the connections that it dialled, and
-//! receives them only on those that it accepted. The nodes therefore never have to choose between
-//! duplicate connections, and when a connection breaks, the node that sends on it redials.
+//! A node dials each peer twice. It sends data only on the connections that it dialled. The nodes
+//! therefore never have to choose between duplicate connections, and when a connection breaks, the
+//! node that sends on it redials. [Control frames](Frame::is_control) travel backwards on a
+//! connection that the peer has dialled, where they wait behind no data.
 //!
 //! The two connections are called *lanes*. Frames below [`TransportLimits::large_frame_bytes`] use
 //! the small lane, and all others use the large lane, so a 1 MiB value never delays a small
@@ -21,9 +22,9 @@
 //! # Frames
 //!
 //! A frame is a four-byte big-endian length followed by that many bytes. An empty frame is a
-//! heartbeat. The receiver replies with a heartbeat, and sends nothing else on an accepted
-//! connection. On a slow link heartbeats wait behind data, so the receiver also replies once per
-//! heartbeat interval while any bytes arrive. A peer that neither replies nor accepts pending bytes
+//! heartbeat. The receiver replies with a heartbeat. On a slow link heartbeats wait behind data, so the
+//! receiver also replies once per heartbeat interval while any bytes arrive.
+//! A peer that neither replies nor accepts pending bytes
 //! becomes unreachable after [`TransportTimeouts::dead`]. Its connections are then closed and
 //! redialled.
 //!
@@ -65,6 +66,7 @@
 mod accept;
 mod addresses;
 mod batch;
+mod control;
 mod counters;
 mod error;
 mod handshake;
@@ -359,6 +361,9 @@ impl Transport for TcpTransport {
             }
             return;
         }
+        let Some(frame) = peer.way_back.offer(frame) else {
+            return;
+        };
         let lane = if bytes < limits.large_frame_bytes && !frame.follows_large_frames() {
             Lane::Small
         } else {

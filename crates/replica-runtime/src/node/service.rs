@@ -321,6 +321,10 @@ impl<P: Policy> WireFormat for Packet<P> {
         self.message.follows_large_messages()
     }
 
+    fn is_control(&self) -> bool {
+        self.message.is_control()
+    }
+
     fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes)) {
         visit_values::<P>(&self.message, min_bytes, visit);
     }

@@ -1,13 +1,17 @@
 //! A network that behaves like the TCP transport on machines whose incoming rate is limited.
 //!
-//! Each sender has two connections to a receiver, for small and for large messages. The busy
-//! connections of a receiver share its link equally.
+//! Each sender has two connections to a receiver, for small and for large messages. Control messages
+//! travel backwards on the receiver's own connection, which is a third queue. The busy connections
+//! of a receiver share its link equally.
 
 use replica::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The size from which a message uses the second connection.
 const LARGE_BYTES: u64 = 64 << 10;
+
+/// The largest control message that may overtake the others.
+const CONTROL_BYTES: u64 = 4 << 10;
 
 /// A connection drops further messages while it holds this many bytes.
 const QUEUE_BYTES: u64 = 64 << 20;
@@ -26,6 +30,13 @@ pub(crate) enum Arrival<M> {
     Bytes(NodeId),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Small,
+    Large,
+    Control,
+}
+
 /// The link into one machine.
 pub(crate) struct Link<M> {
     pub(crate) bytes_per_ms: u64,
@@ -34,8 +45,8 @@ pub(crate) struct Link<M> {
     latency_ms: u64,
     /// The further latency of the messages from each distant sender.
     pub(crate) distances_ms: BTreeMap<NodeId, u64>,
-    /// The connections that have messages, by sender and by whether they are for large ones.
-    connections: BTreeMap<(NodeId, bool), Connection<M>>,
+    /// The connections that have messages, by sender.
+    connections: BTreeMap<(NodeId, Lane), Connection<M>>,
     /// What has passed the link, with its time of arrival.
     travelling: VecDeque<(u64, Arrival<M>)>,
 }
@@ -46,6 +57,7 @@ pub(crate) struct Frame<M> {
     /// The bytes that have yet to pass.
     pub(crate) bytes: u64,
     pub(crate) follows_large: bool,
+    pub(crate) is_control: bool,
     pub(crate) expires_ms: Option<u64>,
 }
 
@@ -70,12 +82,15 @@ impl<M> Link<M> {
         }
     }
 
-    /// Queues a frame. It uses the second connection if it is large or follows large ones.
     pub(crate) fn send(&mut self, from: NodeId, frame: Frame<M>) {
-        let is_large = frame.follows_large || frame.bytes >= LARGE_BYTES;
+        let lane = match frame.bytes {
+            ..=CONTROL_BYTES if frame.is_control => Lane::Control,
+            ..LARGE_BYTES if !frame.follows_large => Lane::Small,
+            _ => Lane::Large,
+        };
         let connection = self
             .connections
-            .entry((from, is_large))
+            .entry((from, lane))
             .or_insert_with(|| Connection {
                 queue: VecDeque::new(),
                 bytes: 0,

@@ -208,6 +208,7 @@ impl<P: Policy> World<P> {
                         let frame = Frame {
                             bytes,
                             follows_large: message.follows_large_messages(),
+                            is_control: message.is_control(),
                             expires_ms: message.expires().then_some(now_ms + TIMEOUT_MS),
                             message,
                         };

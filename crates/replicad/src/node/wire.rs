@@ -194,6 +194,14 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
         }
     }
 
+    fn is_control(&self) -> bool {
+        match self {
+            Self::Space(KeyspaceMessage::Strings(message)) => message.is_control(),
+            Self::Space(KeyspaceMessage::Records(message)) => message.is_control(),
+            _ => false,
+        }
+    }
+
     fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes)) {
         if let Self::Space(message) | Self::Named(_, message) = self {
             match message {

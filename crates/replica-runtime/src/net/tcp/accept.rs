@@ -5,6 +5,7 @@ use replica::NodeId;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 
+use super::control::Outgoing;
 use super::error::{LinkError, Refusal};
 use super::handshake::{self, Answer, Hello, Purpose, Welcome};
 use super::joining;
@@ -44,6 +46,7 @@ struct Incoming {
     cluster: Option<ClusterId>,
     identity: Option<Identity>,
     receiving: Receiving,
+    control: Outgoing,
     /// How long the peer may be silent, including the delay of an idle lane's heartbeats.
     max_silence: Duration,
     /// When this node last sent a heartbeat reply.
@@ -242,6 +245,7 @@ async fn greet(
     let (_, dead) = options.timeouts.of_lane(hello.lane);
     Ok(Some(Incoming {
         stream,
+        control: lane.peer.way_back.open(hello.lane),
         lane,
         node: hello.to,
         cluster: hello.cluster,
@@ -351,14 +355,24 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
 }
 
 impl Incoming {
-    /// Reads once and delivers the complete frames. Cancelling it while it waits for bytes loses
-    /// nothing.
+    /// Writes control frames until bytes arrive, and delivers the complete frames. Cancelling it while
+    /// it waits for bytes loses nothing.
     async fn read_some(&mut self) -> Result<(), LinkError> {
         let shared = &self.lane.shared;
         let from = self.lane.from;
         let (_, dead) = shared.options.timeouts.of_lane(self.lane.lane);
-        let read = self.stream.read_buf(self.receiving.room());
-        let bytes = unless_dead(self.max_silence, read).await?;
+        let mut silence = pin!(time::sleep(self.max_silence));
+        let bytes = loop {
+            tokio::select! {
+                biased;
+                true = self.control.filled() => {
+                    let write = self.control.write(&mut self.stream, &self.lane.peer.counters);
+                    unless_dead(dead, write).await?;
+                }
+                read = self.stream.read_buf(self.receiving.room()) => break read?,
+                () = &mut silence => return Err(LinkError::Dead(self.max_silence)),
+            }
+        };
         if bytes == 0 {
             return Err(LinkError::Closed);
         }

@@ -10,12 +10,13 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{self, Instant};
 
 use super::batch::Batch;
+use super::control::Replies;
 use super::error::LinkError;
 use super::handshake::{self, Answer, Hello, Purpose};
 use super::heartbeats::{self, Heartbeats};
@@ -35,8 +36,6 @@ const BATCH_BYTES: usize = 256 * 1024;
 const UNSENT_BYTES: u32 = 128 * 1024;
 /// The maximum number of slices in one vectored write.
 const SLICES: usize = 64;
-/// The most bytes of heartbeat replies in one read.
-const REPLY_BYTES: usize = 64;
 
 /// Why a healthy connection is closed.
 enum End {
@@ -60,6 +59,8 @@ struct Dialler {
     identity: Option<Identity>,
     /// The idle delay and the purpose that this node named in the latest handshake.
     requested: (u32, Purpose),
+    /// The bytes that followed the reply to that handshake.
+    unread: BytesMut,
 }
 
 /// Keeps a lane connected until the transport stops or the peer is retired.
@@ -83,6 +84,7 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
         last_good: None,
         identity: None,
         requested: (0, Purpose::Own),
+        unread: BytesMut::new(),
     };
     let mut before = None;
     while !dialler.peer.is_retired() {
@@ -275,11 +277,7 @@ impl Dialler {
         let answer = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
         let welcome = Answer::decode(&answer)?;
         welcome.check(self.to, &hello)?;
-        if !buffer.is_empty() {
-            return Err(LinkError::Malformed(
-                "it sent unexpected data after its handshake reply",
-            ));
-        }
+        self.unread = buffer;
         if let (None, Some(theirs)) = (hello.cluster, welcome.cluster) {
             self.shared.handler.cluster(self.to, theirs);
         }
@@ -307,9 +305,10 @@ impl Dialler {
             reported_idle: None,
             batch: Batch::default(),
             frames: Vec::new(),
+            replies: Replies::new(std::mem::take(&mut self.unread)),
         };
+        writer.handle_replies()?;
         let mut timer = pin!(time::sleep_until(now));
-        let mut echo = [0; REPLY_BYTES];
         loop {
             writer.report_idle();
             // The timer is never postponed, so its checks run even if data carries every heartbeat.
@@ -319,13 +318,13 @@ impl Dialler {
             }
             tokio::select! {
                 biased;
-                read = stream.read(&mut echo) => writer.handle_replies(&echo[..read?])?,
+                read = writer.replies.read(stream) => {
+                    read?;
+                    writer.handle_replies()?;
+                }
                 () = stopped(stop) => {
                     while writer.write_some(stream).await? {}
-                    stream.shutdown().await?;
-                    // Wait for the peer to close after it has read everything. A heartbeat reply to
-                    // a closed socket would reset the connection and lose the data in flight.
-                    while matches!(stream.read(&mut echo).await, Ok(1..)) {}
+                    writer.close(stream).await?;
                     return Ok(End::Stopped);
                 }
                 cause = Identity::rejected(&mut self.identity) => return Err(LinkError::Tls(cause)),
@@ -363,6 +362,7 @@ struct Writer<'a> {
     reported_idle: Option<bool>,
     batch: Batch,
     frames: Vec<Frame>,
+    replies: Replies,
 }
 
 impl Writer<'_> {
@@ -418,10 +418,8 @@ impl Writer<'_> {
                 // A large socket buffer on a slow link can block a write for much longer than
                 // `dead`. Only the peer's replies show that the data moves.
                 loop {
-                    let mut replies = [0; REPLY_BYTES];
-                    let mut replies = ReadBuf::new(&mut replies);
-                    ready!(Pin::new(&mut *stream).poll_read(context, &mut replies))?;
-                    self.handle_replies(replies.filled())?;
+                    ready!(pin!(self.replies.read(stream)).poll(context))?;
+                    self.handle_replies()?;
                 }
             });
             match time::timeout(left, write).await {
@@ -462,18 +460,26 @@ impl Writer<'_> {
         stream.poll_flush(context).map_err(LinkError::from)
     }
 
-    /// Processes the bytes of one read, which must be heartbeat replies.
-    fn handle_replies(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
-        if bytes.is_empty() {
-            return Err(LinkError::Closed);
+    /// Closes the connection, and waits for the peer to close it after reading everything. A heartbeat
+    /// reply to a closed socket would reset the connection and lose the data in flight.
+    async fn close(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
+        stream.shutdown().await?;
+        while self.replies.read(stream).await.is_ok() {
+            self.handle_replies()?;
         }
-        if bytes.iter().any(|byte| *byte != 0) {
-            return Err(LinkError::Malformed(
-                "it sent data other than heartbeat replies on a one-way connection",
-            ));
+        Ok(())
+    }
+
+    /// Processes the frames that have been read.
+    fn handle_replies(&mut self) -> Result<(), LinkError> {
+        let handler = &*self.shared.handler;
+        if self
+            .replies
+            .deliver(self.to, handler, &self.peer.counters)?
+        {
+            self.heartbeats.note_reply(Instant::now());
+            handler.heard(self.to);
         }
-        self.heartbeats.note_reply(Instant::now());
-        self.shared.handler.heard(self.to);
         Ok(())
     }
 }

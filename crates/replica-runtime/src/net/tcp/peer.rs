@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 use super::addresses::Addresses;
+use super::control::WayBack;
 use super::counters::PeerCounters;
 use super::options::TransportLimits;
 use super::protocol::Lane;
@@ -26,6 +27,7 @@ pub(super) struct Peer {
     is_listed: AtomicBool,
     pub(super) counters: PeerCounters,
     lanes: [LaneOfPeer; 2],
+    pub(super) way_back: WayBack,
     link: Mutex<Link>,
     greetings: Mutex<Greetings>,
 }
@@ -74,6 +76,7 @@ impl Peer {
             addresses: Mutex::new(Addresses::new(address)),
             counters: PeerCounters::default(),
             lanes: [lane(), lane()],
+            way_back: WayBack::default(),
             link: Mutex::default(),
             greetings: Mutex::default(),
         }

@@ -445,3 +445,26 @@ async fn a_peer_that_talks_out_of_turn_is_disconnected() {
     .await;
     assert!(records.messages.try_recv().is_err());
 }
+
+#[tokio::test]
+async fn control_frame_overtakes_the_data_that_the_peer_has_not_read() {
+    let (one, records, peers) = node_one(|options| options.timeouts.dead = LIMIT).await;
+    let mut held = play_both_lanes(&one, &peers[0]).await;
+    let mut back = greet(&one, &hello()).await.expect("welcome");
+    write_frame(&mut back, b"ready").await.expect("it reads");
+    assert_eq!(next(&records.messages).await.1, b"ready"[..]);
+
+    (0..1_000).for_each(|_| one.send(NodeId(2), vec![1; 10_000]));
+    let mut control = Frame::from(vec![2]);
+    control.is_control = true;
+    one.send(NodeId(2), control);
+    let mut buffer = BytesMut::new();
+    let arrival =
+        async { while read_frame(&mut back, &mut buffer, 9).await.expect("open") != [2][..] {} };
+    time::timeout(LIMIT, arrival).await.expect("it arrives");
+
+    write_frame(&mut held[0].0, b"reply")
+        .await
+        .expect("it reads");
+    assert_eq!(next(&records.messages).await, (NodeId(2), "reply".into()));
+}

@@ -1,0 +1,125 @@
+//! Control frames, which travel backwards on the small lane that the peer has dialled.
+//!
+//! That direction carries no data, so they wait behind none, not even in the kernel.
+
+use bytes::{Buf as _, BytesMut};
+use replica::NodeId;
+use std::io;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::mpsc;
+
+use super::batch::Batch;
+use super::counters::PeerCounters;
+use super::error::LinkError;
+use super::protocol::Lane;
+use super::receiving::Receiving;
+use super::stream::Stream;
+use crate::net::{Frame, Handler};
+use crate::system::lock;
+
+/// The largest control frame, and the most that wait. Others go with the data.
+const MOST_BYTES: usize = 4 << 10;
+const MOST_FRAMES: usize = 4 << 10;
+
+/// The way back to a peer, while it has a small lane to this node.
+#[derive(Debug, Default)]
+pub(super) struct WayBack(Mutex<Option<mpsc::Sender<Frame>>>);
+
+/// The control frames that one accepted connection has yet to write.
+pub(super) struct Outgoing {
+    queue: mpsc::Receiver<Frame>,
+    frames: Vec<Frame>,
+}
+
+/// What arrives on a dialled connection: control frames, and the replies to heartbeats.
+pub(super) struct Replies(Receiving);
+
+impl WayBack {
+    /// Lets a new connection of `lane` take over. The large lane gets no frames.
+    pub(super) fn open(&self, lane: Lane) -> Outgoing {
+        let (sender, queue) = mpsc::channel(MOST_FRAMES);
+        if lane == Lane::Small {
+            *lock(&self.0) = Some(sender);
+        }
+        let frames = Vec::new();
+        Outgoing { queue, frames }
+    }
+
+    /// Queues a control frame, or returns it if it must go with the data.
+    pub(super) fn offer(&self, frame: Frame) -> Option<Frame> {
+        if !frame.is_control() || frame.len() > MOST_BYTES {
+            return Some(frame);
+        }
+        match &*lock(&self.0) {
+            Some(sender) => sender.try_send(frame).err().map(|it| it.into_inner()),
+            None => Some(frame),
+        }
+    }
+}
+
+impl Outgoing {
+    /// Waits for frames, and returns `false` if none can come. Cancelling it loses nothing.
+    pub(super) async fn filled(&mut self) -> bool {
+        self.queue.recv_many(&mut self.frames, MOST_FRAMES).await > 0
+    }
+
+    pub(super) async fn write(
+        &mut self,
+        stream: &mut Stream,
+        counters: &PeerCounters,
+    ) -> io::Result<()> {
+        let mut batch = Batch::default();
+        let count = self.frames.len() as u64;
+        self.frames.drain(..).for_each(|frame| batch.push(frame));
+        batch.seal();
+        counters.small.frames_sent.fetch_add(count, Relaxed);
+        counters
+            .small
+            .bytes_sent
+            .fetch_add(batch.remaining() as u64, Relaxed);
+        stream.write_all_buf(&mut batch).await?;
+        stream.flush().await
+    }
+}
+
+impl Replies {
+    /// Starts with the bytes that followed the handshake.
+    pub(super) fn new(buffer: BytesMut) -> Self {
+        Self(Receiving::new(buffer, Lane::Small, MOST_BYTES))
+    }
+
+    /// Reads once. Cancelling it loses nothing.
+    pub(super) async fn read(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
+        match stream.read_buf(self.0.room()).await? {
+            0 => Err(LinkError::Closed),
+            _ => Ok(()),
+        }
+    }
+
+    /// Passes the complete control frames on. Returns whether a heartbeat reply was among the frames.
+    pub(super) fn deliver(
+        &mut self,
+        from: NodeId,
+        handler: &dyn Handler,
+        counters: &PeerCounters,
+    ) -> Result<bool, LinkError> {
+        let malformed = |_| {
+            LinkError::Malformed("it sent data other than heartbeat replies and control frames")
+        };
+        let mut has_reply = false;
+        while let Some(frame) = self.0.next().map_err(malformed)? {
+            if frame.is_empty() {
+                has_reply = true;
+            } else {
+                counters.frames_received.fetch_add(1, Relaxed);
+                counters
+                    .bytes_received
+                    .fetch_add(4 + frame.len() as u64, Relaxed);
+                handler.message(from, frame);
+            }
+        }
+        Ok(has_reply)
+    }
+}
