@@ -113,6 +113,7 @@ fn sync_answer<S: StringPolicy>(values: &[Bytes]) -> MessageOf<S> {
         knowledge: Arc::new(replica.knowledge().clone()),
         listings: listings.collect(),
         extent: Extent::Complete,
+        is_continued: false,
         promises: None,
         retired: BTreeMap::new(),
         closed: Arc::default(),
@@ -135,6 +136,7 @@ fn with_value<S: StringPolicy>(value: &Bytes) -> Vec<MessageOf<S>> {
         from: Cut::BelowAll,
         listings,
         next: None,
+        ends: Some(Cut::BelowAll),
         closed: Arc::default(),
     };
     let budget = Budget {
@@ -414,6 +416,7 @@ fn inbox_counts_the_memory_of_small_sets_and_hashes_within_a_factor_of_two() {
                 from: Cut::BelowAll,
                 listings: vec![replica.list_key(key()); 100],
                 next: None,
+                ends: Some(Cut::BelowAll),
                 closed: Arc::default(),
             });
             let frame = postcard::to_stdvec(&message).expect("encoded");

@@ -151,10 +151,10 @@ pub struct Config {
     /// Each reply takes about 200 bytes. 0 disables the cache.
     #[doc(alias = "reply cache")]
     pub max_kept_answers: usize,
-    /// The maximum number of keys or writes in one anti-entropy or state transfer reply. This
+    /// The maximum number of keys or writes in one anti-entropy or state transfer message. This
     /// bounds the message size.
     pub chunk_keys: usize,
-    /// The maximum bytes of key state in one anti-entropy or state transfer reply. A reply can
+    /// The maximum bytes of key state in one anti-entropy or state transfer message. A message can
     /// always carry one key, even if that key's state is larger.
     pub chunk_bytes: usize,
     /// The maximum number of writes in the log that anti-entropy uses to update peers. A peer that

@@ -183,14 +183,19 @@ pub enum Message<C = StoredCell> {
         /// Whether the reply should include the missing entries. If `false`, the sender wants only
         /// the receiver's causal context.
         want_entries: bool,
+        /// The bytes of entries that the sender has room for. A reply with more than
+        /// [`chunk_bytes`](crate::api::Config::chunk_bytes) takes several messages.
+        room: usize,
     },
     /// The reply to a [`Message::SyncRequest`].
     SyncAnswer(SyncAnswer<C>),
-    /// Asks for one chunk of a full state transfer.
+    /// Asks for the next chunks of a full state transfer.
     #[doc(alias = "state transfer")]
     TransferRequest {
-        /// The lower bound of the chunk's key range.
+        /// The lower bound of the first chunk's key range.
         from: Cut<Bytes>,
+        /// The bytes of entries that the sender has room for.
+        room: usize,
     },
     /// One chunk of a full state transfer, sent in reply to a [`Message::TransferRequest`].
     TransferAnswer {
@@ -200,6 +205,8 @@ pub enum Message<C = StoredCell> {
         listings: Vec<StoreListing<C>>,
         /// The lower bound of the next chunk, or `None` if this chunk is the last.
         next: Option<Cut<Bytes>>,
+        /// The bound in the request whose reply this chunk ends, or `None` if more chunks follow.
+        ends: Option<Cut<Bytes>>,
         /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
         /// writes have reached every replica. Their other writes are permanently lost, so the
         /// causal contexts in `listings` may cover every dot of these incarnations, even dots that
@@ -382,6 +389,8 @@ pub struct SyncAnswer<C = StoredCell> {
     pub listings: Vec<StoreListing<C>>,
     /// How much of the requester's missing data is in `listings`.
     pub extent: Extent,
+    /// Whether another part of this reply follows.
+    pub is_continued: bool,
     /// The low watermarks of the sender and of the other replicas that it has heard from. Each is a
     /// lower bound on a replica's future timestamps. Present only in a complete reply.
     pub promises: Option<Promises>,
@@ -552,6 +561,7 @@ mod tests {
             knowledge: Arc::default(),
             listings,
             extent: Extent::Complete,
+            is_continued: false,
             promises: None,
             retired: BTreeMap::new(),
             closed: Arc::default(),
@@ -586,6 +596,7 @@ mod tests {
             from: Cut::BelowAll,
             listings: pair(),
             next: None,
+            ends: Some(Cut::BelowAll),
             closed: Arc::default(),
         };
         assert_eq!(count(transfer), 2);

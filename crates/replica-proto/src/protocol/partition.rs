@@ -46,7 +46,7 @@
 mod anti_entropy;
 mod backoff;
 mod ballot_log;
-mod catch_up;
+pub(crate) mod catch_up;
 mod clock_skew;
 mod context;
 mod coordinator;
@@ -182,17 +182,14 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Returns the fetcher, whose bulk requests from now on wait for
-    /// [`send_bulk_request`](Self::send_bulk_request).
-    pub(super) const fn fetcher_in_window(&mut self) -> &mut Fetcher {
-        self.cx.fetcher.has_window = true;
+    pub(super) const fn fetcher(&mut self) -> &mut Fetcher {
         &mut self.cx.fetcher
     }
 
     /// Sends the bulk request that the node's window has admitted.
-    pub(super) fn send_bulk_request(&mut self, timeout: Timeout, now: Now) {
+    pub(super) fn send_bulk_request(&mut self, room: usize, timeout: Timeout, now: Now) {
         self.advance_time(now);
-        self.cx.send_bulk_request(timeout);
+        self.cx.send_bulk_request(room, timeout);
     }
 
     /// Chooses another source for a waiting bulk request to `node`, which another partition has

@@ -27,6 +27,7 @@ pub(crate) fn check<P: Stores>(plan: Plan) -> Verdict {
         Trouble::Reads(seconds) => run.overload_with_reads(1_000 * seconds),
         Trouble::SlowDisk(_) | Trouble::SlowLink | Trouble::Pause => run.slow_down_one_node(),
         Trouble::Wipe | Trouble::Absence => run.catch_up_under_writes(),
+        Trouble::Backlog { is_wiped } => run.work_off_a_backlog(is_wiped),
         Trouble::Pipeline => run.pipeline_through_a_stall(),
         Trouble::OneKey(contest) => run.write_one_key(contest),
         Trouble::Crowd(clients) => run.serve_a_crowd(clients),
@@ -196,7 +197,7 @@ impl<P: Stores> Run<P> {
     fn catch_up_under_writes(&mut self) -> Verdict {
         let behind = self.remove_caller();
         let share = self.plan.share_of(behind);
-        let rate = self.plan.fetch_rate();
+        let rate = self.plan.mbit * MBIT;
         let values = (rate * self.rng.random_range(4_000..16_000) / self.plan.wire_bytes()).max(8);
         if self.plan.trouble == Trouble::Absence {
             self.world.set_connected(behind, false);
@@ -240,6 +241,37 @@ impl<P: Stores> Run<P> {
         // so a growing number of them means quadratic time.
         if sent > needed * 3 / 2 + 2 * CHUNK_BYTES.min(needed / 4) || most_contexts > 1_000 {
             return Err(figures);
+        }
+        self.settle(12 * TIMEOUT_MS)?;
+        Ok(figures)
+    }
+
+    /// Checks that a node which lacks ten seconds of its link gains at 70 % of the rate that the new
+    /// writes leave.
+    fn work_off_a_backlog(&mut self, is_wiped: bool) -> Verdict {
+        let behind = self.remove_caller();
+        let values_per_second = self.plan.values_per_second() / self.plan.share_of(behind);
+        self.world.set_connected(behind, is_wiped);
+        self.fill((10.0 * values_per_second) as usize);
+        if is_wiped {
+            self.world.wipe(behind);
+        } else {
+            self.world.set_connected(behind, true);
+        }
+
+        let start_ms = self.world.now_ms;
+        // A full state transfer also copies half of the keys that are written meanwhile.
+        let gain = 0.7 * 0.6 - if is_wiped { 0.4 / 2.0 } else { 0.0 };
+        while !self.has_caught_up(behind, start_ms) {
+            if gain * (self.world.now_ms - start_ms) as f64 > 10_000.0 {
+                return Err("the node is still behind".into());
+            }
+            self.offer(0.4 * values_per_second, 500, Self::write_new);
+        }
+        let figures = format!("{} ms", self.world.now_ms - start_ms);
+        self.offer(0.4 * values_per_second, 2 * TIMEOUT_MS, Self::write_new);
+        if !self.has_caught_up(behind, start_ms) {
+            return Err("the node has fallen behind again".into());
         }
         self.settle(12 * TIMEOUT_MS)?;
         Ok(figures)

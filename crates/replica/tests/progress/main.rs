@@ -168,6 +168,16 @@ fn writes_do_not_return_to_a_slow_replica_while_another_has_a_late_reply() {
     assert_all_pass([Plan::draw(Store::Causal, 10_730)]);
 }
 
+/// The slow replica's link is calm for a moment, until all its partitions compare their data.
+#[test]
+fn writes_do_not_fail_beside_a_slow_replica_that_catches_up() {
+    let plan = Plan {
+        level: Level::Quorum,
+        ..Plan::new(Store::Causal, 20, 8_000, Trouble::SlowLink)
+    };
+    assert_all_pass([plan, Plan::draw(Store::Causal, 0)]);
+}
+
 #[test]
 fn write_avoids_a_stalled_replica_although_the_others_take_long_for_large_values() {
     assert_all_pass([Plan::draw(Store::Causal, 20_614)]);
@@ -219,6 +229,22 @@ fn node_forwards_no_more_reads_than_replies_can_return() {
     assert_all_pass([10_867, 118].map(|seed| Plan::draw(Store::Causal, seed)));
 }
 
+/// Each query and its reply would wait behind the values that the links carry back.
+#[test]
+fn overload_of_sloppy_reads_fills_slow_links() {
+    assert_all_pass([1_167, 1_227].map(|seed| Plan::draw(Store::Timestamped, seed)));
+}
+
+#[test]
+fn first_calls_of_a_distant_crowd_are_not_refused() {
+    let seeds = [
+        (Store::Causal, 101),
+        (Store::Causal, 170),
+        (Store::Timestamped, 153),
+    ];
+    assert_all_pass(seeds.map(|(store, seed)| Plan::draw_uneven(store, seed)));
+}
+
 #[test]
 fn node_with_concurrent_values_catches_up_under_writes() {
     let gossip = Plan {
@@ -232,6 +258,18 @@ fn node_with_concurrent_values_catches_up_under_writes() {
         ..Plan::new(Store::Sibling, 8, 1_000, Trouble::Wipe)
     };
     assert_all_pass([gossip, quorum]);
+}
+
+#[test]
+fn distant_node_catches_up_at_the_rate_that_the_writes_leave() {
+    let plans = Store::ALL.into_iter().flat_map(|store| {
+        [(false, 100, 50_000), (true, 200, 200_000)].map(|(is_wiped, mbit, bytes)| Plan {
+            nodes: 3,
+            latency_ms: 75,
+            ..Plan::new(store, mbit, bytes, Trouble::Backlog { is_wiped })
+        })
+    });
+    assert_all_pass(plans);
 }
 
 #[test]

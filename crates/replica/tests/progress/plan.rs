@@ -24,7 +24,7 @@ const USUAL_COST: f64 = 10_000.0;
 /// The bytes of a value that cost as much to simulate as one message.
 const MESSAGE_COST_BYTES: f64 = 50_000.0;
 
-/// The size of a chunk, of which a partition fetches one per round trip.
+/// The size of a chunk.
 pub(crate) const CHUNK_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +62,8 @@ pub(crate) enum Trouble {
     Wipe,
     /// One node misses writes, and catches up under further ones.
     Absence,
+    /// One node returns to a long backlog, empty or not, while writes take 40 % of its link.
+    Backlog { is_wiped: bool },
     /// One client keeps many requests in flight, while the other nodes stall for half a timeout.
     Pipeline,
     /// Clients keep writing one key, through a node that is slow and through others.
@@ -298,13 +300,6 @@ impl Plan {
         self.level != Level::One
     }
 
-    /// Returns the bytes per millisecond that a node can fetch. Both ends of a round trip may wait
-    /// for a commit.
-    pub(crate) fn fetch_rate(&self) -> u64 {
-        let round_trip_ms = 2 * (self.latency_ms + self.commit_ms);
-        (self.mbit * MBIT).min(CHUNK_BYTES / round_trip_ms / 2)
-    }
-
     /// Returns the share of the keys that `node` replicates.
     pub(crate) fn share_of(&self, node: NodeId) -> f64 {
         let placement = self.config().placement();
@@ -344,11 +339,7 @@ impl Plan {
             Trouble::Narrowing(_) => {
                 self.level != Level::One && self.mbit == 200 && self.value_bytes > 64
             }
-            // Replicas have to keep up with the writes that complete at once.
-            Trouble::MixedSizes => {
-                let keeps_up = self.level != Level::One || self.fetch_rate() == self.mbit * MBIT;
-                fits && keeps_up && self.value_bytes > 64
-            }
+            Trouble::MixedSizes => fits && self.value_bytes > 64,
             _ => fits && self.has_small_values(),
         }
     }

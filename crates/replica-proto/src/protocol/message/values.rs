@@ -173,6 +173,7 @@ mod tests {
                 from: crdt::store::Cut::BelowAll,
                 listings,
                 next: None,
+                ends: Some(crdt::store::Cut::BelowAll),
                 closed: Arc::default(),
             });
             let partition = PartitionId(0);

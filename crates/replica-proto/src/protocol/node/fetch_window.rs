@@ -1,48 +1,27 @@
 //! Bounding the bytes that all partitions of a node fetch at a time.
 
 use super::Node;
-use crate::api::{Config, NodeId, Policy};
+use super::flow::{LEAST_BYTES, Room, Rule};
+use crate::api::{NodeId, Policy};
+use crate::protocol::partition::catch_up::MOST_PARTS;
 use crate::protocol::partition::fetch::{Ending, LARGE_BYTES, Progress, Timeout};
 use crate::protocol::{Now, State};
 
-/// The fewest and the most bulk requests in flight. Two keep a link busy while a reply is joined.
-const MIN_REQUESTS: usize = 2;
-const MAX_REQUESTS: usize = 16;
+/// The least room that a request takes. Two always fit, so that a link stays busy while a reply is
+/// joined.
+const LEAST_REQUEST_BYTES: usize = 2 * LEAST_BYTES;
 
-/// The number of *bulk requests* that a node may have in flight: requests for a chunk, for the
-/// rest of a partial reply, or for the writes during an absence.
-///
-/// The window grows while replies are quick. On a slow link, more requests would only lengthen the
-/// queue in which the clients' messages wait.
-#[derive(Debug)]
+/// A request takes room for one further chunk for each such part of its round trip. A near source
+/// needs none, and each would delay the clients of both nodes.
+const MS_PER_CHUNK: u64 = 5;
+
+/// The room for *bulk requests*: those for chunks, for the rest of a partial reply, and for the writes
+/// during an absence. The entries that arrive widen it.
+#[derive(Debug, Default)]
 pub(super) struct FetchWindow {
-    requests: usize,
+    room: Room,
     /// Spares each partition the repeated requests that it would need to measure the link itself.
     timeout: Timeout,
-}
-
-impl Default for FetchWindow {
-    fn default() -> Self {
-        Self {
-            requests: MIN_REQUESTS,
-            timeout: Timeout::default(),
-        }
-    }
-}
-
-impl FetchWindow {
-    fn record(&mut self, config: &Config, ending: Ending) {
-        self.timeout.record(config, ending);
-        if let Ending::Replied { total_ms, .. } = ending {
-            let is_quick = total_ms < Timeout::shortest_large_ms(config);
-            let requests = if is_quick {
-                self.requests + 1
-            } else {
-                self.requests / 2
-            };
-            self.requests = requests.clamp(MIN_REQUESTS, MAX_REQUESTS);
-        }
-    }
 }
 
 impl<P: Policy> Node<P> {
@@ -63,43 +42,61 @@ impl<P: Policy> Node<P> {
     /// Lets the partitions that have waited longest send their bulk requests, as far as the window
     /// has room.
     pub(super) fn admit_bulk_requests(&mut self) {
-        let mut in_flight = 0;
+        let now_ms = self.now.elapsed_ms;
+        let rule = Rule {
+            least_bytes: 2 * LEAST_REQUEST_BYTES,
+            ..self.flow.links.rule
+        };
+        let periodic = self.window.room.limit(rule, now_ms) / 2;
+        let (mut requests, mut taken) = (0, 0);
         let mut endings = Vec::new();
         let mut waiting = Vec::new();
         for (id, partition) in &mut self.partitions {
-            let fetcher = partition.fetcher_in_window();
-            in_flight += usize::from(fetcher.has_bulk_in_flight());
+            let fetcher = partition.fetcher();
+            fetcher.room = Some(periodic);
+            if let bytes @ 1.. = fetcher.take_arrived_bytes() {
+                self.window.room.widen(bytes, rule, now_ms);
+            }
+            if let Some(bytes) = fetcher.taken_room() {
+                requests += 1;
+                taken += bytes;
+            }
             endings.extend(fetcher.take_ending());
-            waiting.extend(
-                fetcher
-                    .bulk_waits_since_ms()
-                    .map(|since_ms| (since_ms, *id)),
-            );
+            waiting.extend(fetcher.waiting_bulk().map(|(since_ms, _)| (since_ms, *id)));
         }
-
         for (source, ending) in endings {
-            self.share_ending(source, ending);
+            self.share_ending(source, ending, rule);
+        }
+        if waiting.is_empty() {
+            return;
         }
 
+        let limit = self.window.room.limit(rule, now_ms);
+        let share = (limit / MOST_PARTS.min(requests + waiting.len())).max(LEAST_REQUEST_BYTES);
         waiting.sort_unstable();
         for (_, id) in waiting {
             // Clients wait for a partition that enters an epoch.
             if let Some(partition) = self.partitions.get_mut(&id)
-                && partition
-                    .fetcher_in_window()
-                    .bulk_waits_since_ms()
-                    .is_some()
-                && (in_flight < self.window.requests || partition.state() == State::Entering)
+                && let Some((_, source)) = partition.fetcher().waiting_bulk()
+                && (taken < limit && requests < MOST_PARTS || partition.state() == State::Entering)
             {
-                partition.send_bulk_request(self.window.timeout, self.now);
-                in_flight += 1;
+                // The rate limit of a learner counts single chunks.
+                let further = match partition.state() {
+                    State::Copying => 0,
+                    _ => self.flow.links.round_trip_ms(source) / MS_PER_CHUNK,
+                };
+                let room = share.min(self.config.chunk_bytes.saturating_mul(1 + further as usize));
+                partition.send_bulk_request(room, self.window.timeout, self.now);
+                requests += 1;
+                taken += room;
             }
         }
     }
 
     /// Lets all partitions learn from the end of one partition's request to `source`.
-    fn share_ending(&mut self, source: NodeId, ending: Ending) {
-        self.window.record(&self.config, ending);
+    fn share_ending(&mut self, source: NodeId, ending: Ending, rule: Rule) {
+        let now_ms = self.now.elapsed_ms;
+        self.window.timeout.record(&self.config, ending);
         match ending {
             // Other replies of that source may have been queued behind this one.
             Ending::Replied {
@@ -107,13 +104,15 @@ impl<P: Policy> Node<P> {
                 total_ms,
                 ..
             } => {
+                self.flow.links.note_fetch(total_ms, now_ms);
                 let progress = Progress::Reply {
-                    sent_ms: self.now.elapsed_ms.saturating_sub(total_ms),
+                    sent_ms: now_ms.saturating_sub(total_ms),
                     timeout_ms: self.window.timeout.after_progress_ms(&self.config),
                 };
                 self.note_progress(source, progress);
             }
-            Ending::Replied { .. } => {}
+            // Otherwise many small partitions would take turns two at a time.
+            Ending::Replied { .. } => self.window.room.widen(LEAST_REQUEST_BYTES, rule, now_ms),
             // Otherwise each partition would occupy the window for a timeout of its own.
             Ending::TimedOut => {
                 for partition in self.partitions.values_mut() {
@@ -125,7 +124,7 @@ impl<P: Policy> Node<P> {
 
     fn note_progress(&mut self, source: NodeId, progress: Progress) {
         for partition in self.partitions.values_mut() {
-            let fetcher = partition.fetcher_in_window();
+            let fetcher = partition.fetcher();
             fetcher.note_progress(&self.config, source, progress, self.now.elapsed_ms);
         }
     }

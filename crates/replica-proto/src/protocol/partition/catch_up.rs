@@ -5,7 +5,7 @@
 //! 1. request_entries     -- SyncRequest: own knowledge -->  2. handle_sync_request
 //! 3. handle_sync_answer  <-- SyncAnswer: missing entries --
 //! 4. follow_up, if the source's log is too short:
-//!                        -- TransferRequest: first key -->  5. send_chunk
+//!                        -- TransferRequest: first key -->  5. send_chunks
 //! 6. handle_chunk        <-- TransferAnswer: keys, next --
 //! ```
 //!
@@ -20,6 +20,9 @@
 //!   *chunks*, a *full state transfer*, and then asks for the writes that have happened meanwhile.
 //!   A node that serves tries the other peers' logs first.
 //! - `KnowledgeOnly`: the request wanted no entries, only the source's knowledge.
+//!
+//! A request says how many bytes its sender has room for. The source fills them with up to
+//! [`MOST_PARTS`] messages, so that one request keeps a distant link busy.
 //!
 //! Joining is idempotent and each request says where to go on, so any message may be lost or
 //! repeated.
@@ -54,14 +57,16 @@ use crate::protocol::partition::dispatch::Origin;
 use crate::protocol::partition::fetch::Received;
 use crate::protocol::partition::membership::Role;
 use crate::protocol::partition::{Partition, anti_entropy};
-use missing::{budget, weight};
+pub(crate) use missing::MOST_PARTS;
+use missing::{budgets, weight};
 
 /// What each copied key counts against a learner's rate limit besides its key and value, in bytes.
 /// Small keys cost more to store than their size suggests.
 const BYTES_PER_KEY: usize = 128;
 
 impl<P: Policy> Partition<P> {
-    /// Step 2, at the source: sends a peer what it lacks, given its knowledge `remote`.
+    /// Step 2, at the source: sends a peer what it lacks, given its knowledge `remote`. A peer
+    /// without `room` wants no entries.
     ///
     /// The reply repeats `life`, which identifies the peer's start, so that the peer can recognise
     /// a reply from before a restart.
@@ -70,8 +75,9 @@ impl<P: Policy> Partition<P> {
         origin: &Origin<'_>,
         life: u64,
         remote: &Knowledge<Bytes>,
-        want_entries: bool,
+        room: Option<usize>,
     ) {
+        let want_entries = room.is_some();
         let Origin { from, sender, .. } = *origin;
         if self.lacks_own_events_of(remote) {
             self.give_up_identity();
@@ -84,18 +90,15 @@ impl<P: Policy> Partition<P> {
         }
 
         let is_learner = self.cx.members.role_of(from) == Some(Role::Learner);
-        let (listings, extent) = if want_entries {
-            self.entries_for(remote, is_learner)
-        } else {
-            (Vec::new(), Extent::KnowledgeOnly)
+        let parts = match room {
+            Some(room) => self.parts_for(remote, room, is_learner),
+            None => vec![(Vec::new(), Extent::KnowledgeOnly)],
         };
-        debug_assert_eq!(
-            want_entries,
-            extent != Extent::KnowledgeOnly,
-            "the extent shows the request"
-        );
-        let reply = self.answer_with(origin, life, listings, extent);
-        self.cx.send(from, reply);
+        let count = parts.len();
+        for (index, (listings, extent)) in parts.into_iter().enumerate() {
+            let reply = self.answer_with(origin, life, listings, extent, index + 1 < count);
+            self.cx.send(from, reply);
+        }
 
         // The request also shows whether this node lacks something. It then asks in turn.
         let cx = &mut self.cx;
@@ -129,8 +132,10 @@ impl<P: Policy> Partition<P> {
         if !self.cx.is_addressee(answer) {
             return;
         }
-        let mut asks_for_next_part = false;
-        if answer.extent != Extent::KnowledgeOnly {
+        let mut asks_for_next_part = answer.is_continued;
+        if answer.is_continued {
+            self.cx.note_part(from, received);
+        } else if answer.extent != Extent::KnowledgeOnly {
             asks_for_next_part = self.cx.queue_next_part(from, answer.extent, received);
         }
         self.note_merged(origin, answer);
@@ -167,29 +172,38 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Step 5, at the source: sends the chunk of a full state transfer that starts at `cut`.
-    pub(super) fn send_chunk(&mut self, to: NodeId, cut: Cut<Bytes>) {
+    /// Step 5, at the source: sends the chunks of a full state transfer that start at `start`.
+    pub(super) fn send_chunks(&mut self, to: NodeId, start: &Cut<Bytes>, room: usize) {
         let cx = &mut self.cx;
-        let replica = cx.local.replica();
-        let chunk = replica.transfer_chunk(&cut, budget(&cx.config), weight::<P>);
-        let message = Message::TransferAnswer {
-            from: cut,
-            listings: chunk.listings,
-            next: chunk.next,
-            closed: Arc::clone(replica.closed()),
-        };
-        cx.send(to, message);
+        let mut budgets = budgets(&cx.config, room).peekable();
+        let mut next = Some(start.clone());
+        while let Some(from) = next
+            && let Some(budget) = budgets.next()
+        {
+            let replica = cx.local.replica();
+            let chunk = replica.transfer_chunk(&from, budget, weight::<P>);
+            next = chunk.next.clone();
+            let message = Message::TransferAnswer {
+                from,
+                listings: chunk.listings,
+                next: chunk.next,
+                ends: (next.is_none() || budgets.peek().is_none()).then(|| start.clone()),
+                closed: Arc::clone(replica.closed()),
+            };
+            cx.send(to, message);
+        }
     }
 
-    /// Step 6: joins the chunk from `cut` up to `next`, and requests the following one.
+    /// Step 6: joins the chunk from `cut` up to `next`, and requests the following ones if it
+    /// `ends` a reply.
     ///
     /// A chunk is valid on its own, so one from an earlier transfer is joined too.
     pub(super) fn handle_chunk(
         &mut self,
         from: NodeId,
-        cut: Cut<Bytes>,
+        (cut, next): (Cut<Bytes>, Option<Cut<Bytes>>),
+        ends: Option<Cut<Bytes>>,
         listings: &[StoreListing<P::Cell>],
-        next: Option<Cut<Bytes>>,
         closed: &Closed,
     ) {
         self.merge_closed(closed);
@@ -197,7 +211,7 @@ impl<P: Policy> Partition<P> {
         let received = self.join_fetched(listings);
 
         let is_last = next.is_none();
-        if self.cx.note_chunk(from, cut, next, received) {
+        if self.cx.note_chunk(from, (&cut, next), ends, received) {
             if let Some(copying) = self.lifecycle.copying_mut() {
                 let keys: usize = listings.iter().map(key_count).sum();
                 copying.note_chunk(&mut self.cx, from, received.bytes() + keys * BYTES_PER_KEY);

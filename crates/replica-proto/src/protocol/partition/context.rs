@@ -184,11 +184,11 @@ impl<P: Policy> Context<P> {
 
     /// Asks a peer for its causal context, without any entries.
     pub(super) fn request_knowledge(&mut self, node: NodeId) {
-        self.send_sync_request(node, false);
+        self.send_sync_request(node, None);
     }
 
-    /// Sends the local causal context to a peer. Only the [`Fetcher`] sets `want_entries`.
-    pub(super) fn send_sync_request(&mut self, node: NodeId, want_entries: bool) {
+    /// Sends the local causal context to a peer. Only the [`Fetcher`] has `room` for entries.
+    pub(super) fn send_sync_request(&mut self, node: NodeId, room: Option<usize>) {
         let now_ms = self.now.elapsed_ms;
         if let Some(clock) = self.clock_of(node) {
             clock.note_request(now_ms);
@@ -196,7 +196,8 @@ impl<P: Policy> Context<P> {
         let request = Message::SyncRequest {
             life: self.boot_id,
             knowledge: Arc::new(self.local.knowledge().clone()),
-            want_entries,
+            want_entries: room.is_some(),
+            room: room.unwrap_or(0),
         };
         self.send(node, request);
     }

@@ -158,7 +158,8 @@ impl<P: Policy> Partition<P> {
                 life,
                 knowledge,
                 want_entries,
-            } => self.handle_sync_request(&origin, life, &knowledge, want_entries),
+                room,
+            } => self.handle_sync_request(&origin, life, &knowledge, want_entries.then_some(room)),
             Message::SyncAnswer(answer) => {
                 // A node that may have lost its promises takes over those of its sources.
                 if matches!(state, State::Recovering | State::Returning) {
@@ -183,17 +184,18 @@ impl<P: Policy> Partition<P> {
                 origin.is_sealed = is_sealed;
                 self.handle_sync_answer(&origin, &answer);
             }
-            Message::TransferRequest { from: cut }
+            Message::TransferRequest { from: cut, room }
                 if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) =>
             {
-                self.send_chunk(from, cut);
+                self.send_chunks(from, &cut, room);
             }
             Message::TransferAnswer {
                 from: cut,
                 listings,
                 next,
+                ends,
                 closed,
-            } => self.handle_chunk(from, cut, &listings, next, &closed),
+            } => self.handle_chunk(from, (cut, next), ends, &listings, &closed),
             message => self.dispatch_request(&origin, message),
         }
     }

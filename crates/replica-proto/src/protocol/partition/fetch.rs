@@ -53,6 +53,15 @@ impl Received {
         self.new_bytes + self.duplicate_bytes
     }
 
+    const fn and(self, later: Self) -> Self {
+        Self {
+            new_bytes: self.new_bytes + later.new_bytes,
+            duplicate_bytes: self.duplicate_bytes + later.duplicate_bytes,
+            has_grown: self.has_grown || later.has_grown,
+            ..later
+        }
+    }
+
     pub(super) fn add(&mut self, bytes: usize, is_new: bool) {
         self.largest_entry_bytes = self.largest_entry_bytes.max(bytes);
         if is_new {
@@ -85,9 +94,13 @@ pub(crate) struct Fetcher {
     entry_bytes: usize,
     /// Whether the latest reply left entries out, or no peer has been compared with yet.
     is_behind: bool,
-    /// Whether the partition belongs to a [`Node`](crate::protocol::Node), which admits its bulk
-    /// requests.
-    pub(super) has_window: bool,
+    /// The earlier parts of the reply that is arriving.
+    earlier_parts: Received,
+    /// The bytes that have arrived since the node last counted them.
+    uncounted_bytes: usize,
+    /// The room for the reply to a periodic request, if the partition belongs to a
+    /// [`Node`](crate::protocol::Node). That node then admits the bulk requests.
+    pub(crate) room: Option<usize>,
 }
 
 impl Fetcher {
@@ -105,7 +118,7 @@ impl Fetcher {
 
     /// Returns whether the rest of a partial reply, or the writes during an absence, are awaited.
     pub(super) fn is_fetching_parts(&self) -> bool {
-        self.unfinished.is_some() || self.in_flight.is_bulk()
+        self.unfinished.is_some() || self.taken_room().is_some()
     }
 
     /// Returns whether a full state transfer is unfinished, even if it pauses.
@@ -126,14 +139,21 @@ impl Fetcher {
         self.busy_until_ms = self.busy_until_ms.max(until_ms);
     }
 
-    pub(crate) fn has_bulk_in_flight(&self) -> bool {
-        self.in_flight.is_bulk()
+    /// Returns the room that the awaited request has taken, if it is a bulk request.
+    pub(crate) fn taken_room(&self) -> Option<usize> {
+        self.in_flight.taken_room()
     }
 
-    /// Returns the time of the previous request, if a bulk request is ready to be sent.
-    pub(crate) fn bulk_waits_since_ms(&self) -> Option<u64> {
-        let is_ready = self.in_flight.source().is_none() && self.bulk_source().is_some();
-        is_ready.then_some(self.last_request_ms)
+    pub(crate) fn take_arrived_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.uncounted_bytes)
+    }
+
+    /// Returns the time of the previous request and the next source, if a bulk request is ready.
+    pub(crate) fn waiting_bulk(&self) -> Option<(u64, NodeId)> {
+        let source = self
+            .bulk_source()
+            .filter(|_| self.in_flight.source().is_none())?;
+        Some((self.last_request_ms, source))
     }
 
     pub(crate) const fn take_ending(&mut self) -> Option<(NodeId, Ending)> {
@@ -144,7 +164,7 @@ impl Fetcher {
     pub(super) fn reset(&mut self) {
         let ending = self.take_ending();
         *self = Self {
-            has_window: self.has_window,
+            room: self.room,
             ..Self::default()
         };
         self.in_flight.ending = ending;
@@ -225,7 +245,9 @@ impl Fetcher {
 
     /// Leaves `node` if a bulk request to it waits for the window. Returns whether one did.
     pub(super) fn avoid(&mut self, node: NodeId, now_ms: u64) -> bool {
-        let is_waiting = self.bulk_waits_since_ms().is_some() && self.bulk_source() == Some(node);
+        let is_waiting = self
+            .waiting_bulk()
+            .is_some_and(|(_, source)| source == node);
         if is_waiting {
             self.asked.entry(node).or_default().note_request(now_ms);
             self.leave(node);
@@ -318,7 +340,7 @@ impl<P: Policy> Context<P> {
                 .entry(node)
                 .or_default()
                 .note_request(now_ms);
-            self.send_sync_request(node, true);
+            self.send_sync_request(node, Some(self.periodic_room()));
         }
     }
 
@@ -345,7 +367,12 @@ impl<P: Policy> Context<P> {
         if is_full || self.is_connecting(node) || (fetcher.is_busy(now_ms) && now_ms < overdue_ms) {
             return;
         }
-        self.request_entries_unless_pending(node);
+        // All partitions become overdue together, and their replies would fill the link for seconds.
+        if !fetcher.is_busy(now_ms) || fetcher.room.is_none() {
+            self.request_entries_unless_pending(node);
+        } else if fetcher.bulk_source().is_none() && !fetcher.awaits(node) {
+            self.request_many_entries(node);
+        }
     }
 
     /// Starts a full state transfer from one of `sources`, or resumes one that pauses.
@@ -374,6 +401,7 @@ impl<P: Policy> Context<P> {
         extent: Extent,
         received: Received,
     ) -> bool {
+        let received = self.count(source, received);
         let is_repeated = extent == Extent::Part && received.duplicate_bytes > received.new_bytes;
         self.note_reply(
             &Ask {
@@ -405,23 +433,41 @@ impl<P: Policy> Context<P> {
         true
     }
 
+    /// Records a joined part of a reply that goes on.
+    pub(super) fn note_part(&mut self, source: NodeId, received: Received) {
+        let received = self.count(source, received);
+        let fetcher = &mut self.fetcher;
+        if fetcher.awaits(source) {
+            fetcher.earlier_parts = received;
+        }
+        fetcher.note_progress(&self.config, source, Progress::Bytes, self.now.elapsed_ms);
+    }
+
     /// Records a joined chunk that spans the keys `from` to `next`. Returns whether the transfer
     /// has advanced, which a duplicate does not cause.
     pub(super) fn note_chunk(
         &mut self,
         source: NodeId,
-        from: Cut<Bytes>,
-        next: Option<Cut<Bytes>>,
+        (from, next): (&Cut<Bytes>, Option<Cut<Bytes>>),
+        ends: Option<Cut<Bytes>>,
         received: Received,
     ) -> bool {
-        let ask = Ask {
-            source,
-            chunk: Some(from),
-        };
-        self.note_reply(&ask, received, false);
+        if ends.is_some() {
+            let received = self.count(source, received);
+            self.note_reply(
+                &Ask {
+                    source,
+                    chunk: ends,
+                },
+                received,
+                false,
+            );
+        } else {
+            self.note_part(source, received);
+        }
 
         let fetcher = &mut self.fetcher;
-        let is_next = fetcher.transfer.next() == ask.chunk.as_ref();
+        let is_next = fetcher.transfer.next() == Some(from);
         if is_next {
             fetcher.transfer = match next {
                 Some(next) => Transfer::Running { next, source },
@@ -434,8 +480,8 @@ impl<P: Policy> Context<P> {
     /// Sends the next request, unless a reply is awaited or the node's window must admit it.
     pub(super) fn send_next_request(&mut self) {
         if self.fetcher.bulk_source().is_some() {
-            if !self.fetcher.has_window {
-                self.send_bulk_request(Timeout::default());
+            if self.fetcher.room.is_none() {
+                self.send_bulk_request(self.config.chunk_bytes, Timeout::default());
             }
             return;
         }
@@ -455,7 +501,7 @@ impl<P: Policy> Context<P> {
     }
 
     /// Sends the bulk request that is ready, if any. It waits at least as long as `of_node` says.
-    pub(super) fn send_bulk_request(&mut self, of_node: Timeout) {
+    pub(super) fn send_bulk_request(&mut self, room: usize, of_node: Timeout) {
         let fetcher = &mut self.fetcher;
         if fetcher.in_flight.source().is_none()
             && let Some(source) = fetcher.bulk_source()
@@ -466,15 +512,17 @@ impl<P: Policy> Context<P> {
                 .filter(|_| fetcher.is_transferring())
                 .cloned();
             fetcher.unfinished = None;
-            self.send_request(Ask { source, chunk }, Some(of_node));
+            self.send_request(Ask { source, chunk }, Some((room, of_node)));
         }
     }
 
-    /// Sends a request. A bulk request comes with the timeout of the node's window.
-    fn send_request(&mut self, ask: Ask, of_node: Option<Timeout>) {
+    /// Sends a request. A bulk request comes with its room, and with the timeout of the node.
+    fn send_request(&mut self, ask: Ask, bulk: Option<(usize, Timeout)>) {
+        let (taken_room, of_node) = bulk.unzip();
+        let room = taken_room.unwrap_or_else(|| self.periodic_room());
         match ask.chunk.clone() {
-            Some(from) => self.send(ask.source, Message::TransferRequest { from }),
-            None => self.send_sync_request(ask.source, true),
+            Some(from) => self.send(ask.source, Message::TransferRequest { from, room }),
+            None => self.send_sync_request(ask.source, Some(room)),
         }
 
         let now_ms = self.now.elapsed_ms;
@@ -483,6 +531,7 @@ impl<P: Policy> Context<P> {
             ask.chunk.is_some() || fetcher.expects_large_reply || fetcher.is_busy(now_ms);
         let wait_ms = |timeout: Timeout| timeout.after_request_ms(&self.config, is_large);
         let timeout_ms = wait_ms(fetcher.in_flight.timeout()).max(of_node.map_or(0, wait_ms));
+        fetcher.earlier_parts = Received::default();
         fetcher.last_request_ms = now_ms;
         fetcher
             .asked
@@ -491,7 +540,7 @@ impl<P: Policy> Context<P> {
             .note_request(now_ms);
         fetcher
             .in_flight
-            .start(&self.config, ask, of_node.is_some(), now_ms, timeout_ms);
+            .start(&self.config, ask, taken_room, now_ms, timeout_ms);
     }
 
     pub(super) fn awaits_reachable_source(&self) -> bool {
@@ -514,10 +563,25 @@ impl<P: Policy> Context<P> {
         asked.is_some_and(|asked| asked.is_pending(self.now.elapsed_ms, interval_ms))
     }
 
-    fn note_reply(&mut self, ask: &Ask, received: Received, is_repeated: bool) {
+    fn periodic_room(&self) -> usize {
+        let most = self.config.chunk_bytes;
+        self.fetcher.room.map_or(most, |room| room.min(most))
+    }
+
+    /// Counts a message of a reply, and returns it together with the reply's earlier parts.
+    fn count(&mut self, source: NodeId, received: Received) -> Received {
         self.counters.fetched_new_bytes += received.new_bytes as u64;
         self.counters.fetched_duplicate_bytes += received.duplicate_bytes as u64;
+        let fetcher = &mut self.fetcher;
+        fetcher.uncounted_bytes = fetcher.uncounted_bytes.saturating_add(received.bytes());
+        if fetcher.awaits(source) {
+            std::mem::take(&mut fetcher.earlier_parts).and(received)
+        } else {
+            received
+        }
+    }
 
+    fn note_reply(&mut self, ask: &Ask, received: Received, is_repeated: bool) {
         let fetcher = &mut self.fetcher;
         let bytes = received.bytes();
         fetcher.expects_large_reply = bytes >= LARGE_BYTES;

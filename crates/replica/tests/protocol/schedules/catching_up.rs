@@ -34,6 +34,7 @@ fn question<P: Policy>(bench: &Bench<P>, from: u32, want_entries: bool) -> Envel
             life: 1,
             knowledge: Arc::new(node.replica().knowledge().clone()),
             want_entries,
+            room: 1 << 20,
         },
     }
 }
@@ -85,6 +86,7 @@ fn only_a_complete_answer_of_one_who_serves_brings_promises() {
         life: 1,
         knowledge: Arc::new(Knowledge::default()),
         want_entries: true,
+        room: 1 << 20,
     };
     nothing.from = bench.node(C).incarnation();
     bench.arrive(Flight {

@@ -446,6 +446,7 @@ fn transferred_event_of_a_previous_incarnation_enters_the_base_before_any_reply(
             from: Cut::BelowAll,
             listings: first.listings,
             next: first.next,
+            ends: Some(Cut::BelowAll),
             closed: Arc::default(),
         };
         bench.arrive(chunk);

@@ -164,6 +164,7 @@ fn node_that_lost_commits_notices_it_in_a_write_a_repair_or_a_chunk() {
                 let chunk = Envelope {
                     message: Message::TransferRequest {
                         from: crdt::store::Cut::BelowAll,
+                        room: 1 << 20,
                     },
                     ..nothing(before, bench.node(C).view().clone())
                 };
@@ -190,6 +191,7 @@ fn node_keeps_its_replica_id_if_a_peer_knows_fewer_of_its_events() {
     let chunk = Envelope {
         message: Message::TransferRequest {
             from: crdt::store::Cut::BelowAll,
+            room: 1 << 20,
         },
         ..nothing(before, bench.node(C).view().clone())
     };
@@ -303,6 +305,7 @@ fn the_log_is_stored_with_the_entries_and_trimmed_with_them() {
             life: 1,
             knowledge: Arc::new(bench.node(A).replica().knowledge().clone()),
             want_entries: false,
+            room: 1 << 20,
         },
         ..nothing(
             bench.node(A).incarnation().expect("it has one"),

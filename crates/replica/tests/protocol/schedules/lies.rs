@@ -219,6 +219,7 @@ fn nobody_closes_a_writer_that_lives() {
         knowledge: Arc::new(bench.node(C).replica().knowledge().clone()),
         listings: Vec::new(),
         extent: Extent::Complete,
+        is_continued: false,
         promises: None,
         retired: BTreeMap::new(),
         closed: Arc::new(closed),

@@ -108,14 +108,17 @@ fn of_nodes<P: Frozen>() -> Messages<P> {
             life: 1 << 50,
             knowledge: Arc::new(replica::<P>().knowledge().clone()),
             want_entries: true,
+            room: 1 << 20,
         },
         Message::TransferRequest {
             from: Cut::Before(bytes("b")),
+            room: 1 << 20,
         },
         Message::TransferAnswer {
             from: Cut::BelowAll,
             listings: chunk.listings,
             next: Some(Cut::After(bytes("b"))),
+            ends: Some(Cut::BelowAll),
             closed: Arc::new(closed()),
         },
     ]
@@ -148,6 +151,7 @@ fn of_synchronisation<P: Frozen>() -> Messages<P> {
             knowledge: Arc::new(replica.knowledge().clone()),
             listings,
             extent,
+            is_continued: false,
             promises: Some(promises()),
             retired: BTreeMap::from([(2, B)]),
             closed: Arc::new(closed()),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Size;
 use crate::api::PartitionId;
-use crate::protocol::NodeMessage;
+use crate::protocol::{Message, NodeMessage};
 
 /// The content of a [`NodeMessage::Signal`]. Drivers only carry it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,10 +24,14 @@ pub enum Signal {
 impl<C, W> NodeMessage<C, W> {
     /// Returns whether this small message must not overtake the large messages before it.
     ///
-    /// The message measures their progress. A driver with a separate connection for messages of
+    /// It measures their progress, or has fetched entries, which no client awaits. A driver with a separate connection for messages of
     /// 64 KiB or more sends it on that connection. Otherwise the node cannot limit the large
     /// messages in flight. Safety never depends on this.
     pub fn follows_large_messages(&self) -> bool {
-        matches!(self, Self::Signal(Signal::Mark(Size::Large, _)))
+        match self.envelope().map(|(_, envelope)| &envelope.message) {
+            Some(Message::SyncAnswer(it)) => !it.listings.is_empty(),
+            Some(Message::TransferAnswer { .. }) => true,
+            _ => matches!(self, Self::Signal(Signal::Mark(Size::Large, _))),
+        }
     }
 }

@@ -213,6 +213,7 @@ fn sync_answer(side: &Side, base: &CausalContext, other: CausalContext) -> SyncA
         knowledge: knowledge(base, other.clone()),
         listings: vec![key_listing(other), interval_listing(base.clone())],
         extent: Extent::Complete,
+        is_continued: false,
         promises: None,
         retired: side.view().currents().collect(),
         closed: side.closed(),
@@ -278,12 +279,14 @@ fn message() -> impl Strategy<Value = Wire> {
                 life: 1,
                 knowledge: knowledge(&x, y),
                 want_entries: true,
+                room: 1 << 20,
             },
             7 | 8 => Message::SyncAnswer(sync_answer(&side, &x, y)),
             9 => Message::TransferAnswer {
                 from: Cut::BelowAll,
                 listings: vec![interval_listing(x), interval_listing(y)],
                 next: None,
+                ends: Some(Cut::BelowAll),
                 closed: side.closed(),
             },
             10 => Message::Handover {
@@ -424,6 +427,7 @@ fn contexts_beyond_the_limit_travel_in_full_and_more_marks_are_refused() {
             from: Cut::BelowAll,
             listings: vec![key_listing(known); MAX_CONTEXTS + 1],
             next: None,
+            ends: Some(Cut::BelowAll),
             closed: side.closed(),
         })
     };

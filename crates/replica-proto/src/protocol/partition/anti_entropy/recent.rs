@@ -30,7 +30,7 @@ pub(crate) struct Recent {
 impl Recent {
     pub(super) fn tick<P: Policy>(&mut self, cx: &Context<P>) {
         // Only a node reports congestion.
-        if cx.fetcher.has_window && cx.now.elapsed_ms >= self.next_ms {
+        if cx.fetcher.room.is_some() && cx.now.elapsed_ms >= self.next_ms {
             self.next_ms = cx.now.elapsed_ms + cx.config.request_timeout_ms / 2;
             self.periods += 1;
             self.older = std::mem::replace(&mut self.newer, cx.local.knowledge().base().clone());

@@ -19,6 +19,7 @@ impl<P: Policy> Partition<P> {
         life: u64,
         listings: Vec<StoreListing<P::Cell>>,
         extent: Extent,
+        is_continued: bool,
     ) -> Message<P::Cell> {
         if extent == Extent::Complete && listings.is_empty() && self.state() == State::Leaving {
             let last_write = self.cx.local.replica().own_counter();
@@ -44,6 +45,7 @@ impl<P: Policy> Partition<P> {
             },
             listings,
             extent,
+            is_continued,
             promises,
             retired: cx.members.retired().clone(),
             closed: Arc::clone(cx.local.replica().closed()),

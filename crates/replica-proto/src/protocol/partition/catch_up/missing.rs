@@ -1,9 +1,10 @@
-//! Choosing the entries that a peer lacks, as far as they fit into one message.
+//! Choosing the entries that a peer lacks, as far as it has room for them.
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Dot, DotStore as _};
 use crdt::store::{Budget, Claim, KeyListing, Knowledge, Listing};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::api::{Config, Policy};
@@ -15,23 +16,65 @@ use crate::protocol::partition::context::Context;
 /// The size below which a value costs little more than the causal context that could replace it.
 const MIN_LEFT_OUT_BYTES: usize = 128;
 
+/// The most messages in one reply.
+pub(crate) const MOST_PARTS: usize = 16;
+
+type Part<P> = (Vec<StoreListing<<P as Policy>::Cell>>, Extent);
+
 impl<P: Policy> Partition<P> {
-    /// Returns the entries of the reply to a peer with the causal context `remote`.
-    pub(super) fn entries_for(
+    /// Returns the parts of the reply to a peer with the causal context `remote`. There is at least one.
+    ///
+    /// Each part takes the earlier ones for writes that are on their way. It is thus valid even if
+    /// they are lost, and never says that the reply is complete.
+    pub(super) fn parts_for(
         &mut self,
         remote: &Knowledge<Bytes>,
+        room: usize,
         is_learner: bool,
-    ) -> (Vec<StoreListing<P::Cell>>, Extent) {
+    ) -> Vec<Part<P>> {
         self.add_fenced_events_to_base();
         let cx = &mut self.cx;
-        let index = &mut self.anti_entropy.index;
         // A learner is sent no writes, and would fall further behind in another transfer.
-        if is_learner {
-            return missing_entries(cx, index, remote, &CausalContext::default(), false);
+        let mut queued = if is_learner {
+            CausalContext::default()
+        } else {
+            self.anti_entropy.recent.omitted(cx)
+        };
+        let mut parts: Vec<Part<P>> = Vec::new();
+        let mut keys = BTreeSet::new();
+        for budget in budgets(&cx.config, room) {
+            if let Some((listings, extent)) = parts.last() {
+                let entries = || listings.iter().filter_map(entry_of::<P>);
+                // A key range names no events, so the next part would repeat it.
+                if *extent != Extent::Part
+                    || listings.is_empty()
+                    || entries().count() < listings.len()
+                {
+                    break;
+                }
+                queued.extend(entries().flat_map(|it| it.covered().iter().copied()));
+                keys.extend(entries().map(|it| it.key().clone()));
+            }
+            let index = &mut self.anti_entropy.index;
+            let part = missing_entries(cx, index, (remote, &queued), budget, !is_learner);
+            // Only the next request can show that the peer has the value of an often overwritten key.
+            let entries = part.0.iter().filter_map(entry_of::<P>);
+            let new = entries.filter(|it| !keys.contains(it.key())).count();
+            if !parts.is_empty() && 2 * new <= part.0.len() {
+                break;
+            }
+            parts.push(part);
         }
+        parts
+    }
+}
 
-        let queued = self.anti_entropy.recent.omitted(cx);
-        missing_entries(cx, index, remote, &queued, true)
+const fn entry_of<P: Policy>(
+    listing: &StoreListing<P::Cell>,
+) -> Option<&KeyListing<Bytes, P::Cell>> {
+    match listing {
+        Listing::Key(entry) => Some(entry),
+        Listing::Interval(_) => None,
     }
 }
 
@@ -43,17 +86,18 @@ impl<P: Policy> Partition<P> {
 fn missing_entries<P: Policy>(
     cx: &mut Context<P>,
     index: &mut Index,
-    remote: &Knowledge<Bytes>,
-    queued: &CausalContext,
+    (remote, queued): (&Knowledge<Bytes>, &CausalContext),
+    mut budget: Budget,
     keeps_data: bool,
-) -> (Vec<StoreListing<P::Cell>>, Extent) {
+) -> Part<P> {
     let mut listings = Vec::new();
     let queued = queued.difference(remote.base());
     let omits_events = !queued.is_empty();
     let mut covered = CausalContext::default();
-    let mut budget = budget(&cx.config);
     for delta in cx.local.missing_deltas(remote) {
-        if budget.bytes == 0 {
+        if omits_events && delta.covered().iter().all(|dot| queued.contains(*dot)) {
+            continue;
+        } else if budget.bytes == 0 {
             cx.counters.cut_answers += 1;
             return (listings, Extent::Part);
         }
@@ -150,10 +194,12 @@ pub(crate) fn weight<P: Policy>(key: &Bytes, cell: &P::Cell) -> usize {
     key.len() + P::weight(cell)
 }
 
-/// Returns the most that one reply or chunk carries.
-pub(super) const fn budget(config: &Config) -> Budget {
-    Budget {
+/// Divides a peer's `room` among the messages of a reply. There is at least one.
+pub(super) fn budgets(config: &Config, room: usize) -> impl Iterator<Item = Budget> + use<> {
+    let parts = (room / config.chunk_bytes).clamp(1, MOST_PARTS);
+    let budget = Budget {
         events: config.chunk_keys,
-        bytes: config.chunk_bytes,
-    }
+        bytes: room.clamp(1, config.chunk_bytes),
+    };
+    std::iter::repeat_n(budget, parts)
 }

@@ -21,8 +21,8 @@ pub(super) struct Ask {
 #[derive(Debug)]
 struct Request {
     ask: Ask,
-    /// Whether the request occupies a place in the node's window.
-    is_bulk: bool,
+    /// The room that a bulk request has taken in the node's window.
+    taken_room: Option<usize>,
     sent_ms: u64,
     /// The time of the request, or of the latest sign of progress.
     progress_ms: u64,
@@ -69,8 +69,8 @@ impl InFlight {
         self.awaited.as_ref().map(|request| request.due_ms)
     }
 
-    pub(super) fn is_bulk(&self) -> bool {
-        self.awaited.as_ref().is_some_and(|request| request.is_bulk)
+    pub(super) fn taken_room(&self) -> Option<usize> {
+        self.awaited.as_ref()?.taken_room
     }
 
     pub(super) const fn timeout(&self) -> Timeout {
@@ -86,13 +86,13 @@ impl InFlight {
         &mut self,
         config: &Config,
         ask: Ask,
-        is_bulk: bool,
+        taken_room: Option<usize>,
         now_ms: u64,
         timeout_ms: u64,
     ) {
         self.awaited = Some(Request {
             ask,
-            is_bulk,
+            taken_room,
             sent_ms: now_ms,
             progress_ms: now_ms,
             silent_ms: 0,
@@ -119,10 +119,13 @@ impl InFlight {
         let source = request.ask.source;
         // A silent replica is probably down, and must not delay the requests to the others. But a
         // gossip peer or the source of a bulk request was heard just before, and may be slow.
-        if request.is_bulk || config.gossip.is_some() || request.progress_ms > request.sent_ms {
+        if request.taken_room.is_some()
+            || config.gossip.is_some()
+            || request.progress_ms > request.sent_ms
+        {
             self.timeout.record(config, Ending::TimedOut);
         }
-        if request.is_bulk {
+        if request.taken_room.is_some() {
             self.ending = Some((source, Ending::TimedOut));
         }
 
@@ -203,7 +206,7 @@ impl InFlight {
             silent_ms: request.silent_ms,
         };
         self.timeout.record(config, ending);
-        if request.is_bulk || bytes >= LARGE_BYTES {
+        if request.taken_room.is_some() || bytes >= LARGE_BYTES {
             self.ending = Some((ask.source, ending));
         }
     }

@@ -168,7 +168,10 @@ fn no_transfer_is_made_of_an_old_disk_before_its_sources_have_answered() {
         let mut request = bench.bag.last().cloned().expect("an answer");
         bench.deliver(|f| f.goes(source, C));
         let from = Cut::BelowAll;
-        request.envelope.message = Message::TransferRequest { from };
+        request.envelope.message = Message::TransferRequest {
+            from,
+            room: 1 << 20,
+        };
         bench.arrive(request);
         let answers = bench.take(|f| f.kind() == "transfer answer");
         assert_eq!(answers.len(), transfers, "after {source}");
