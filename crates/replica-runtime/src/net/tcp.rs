@@ -37,7 +37,10 @@
 //! The dialling node requests the additional delay in the handshake, and the receiver allows that
 //! much more silence. A node redials when the delay changes with its list of peers.
 //!
-//! Each peer takes four file descriptors.
+//! Such a node also lets a lane *rest* that has had no data for eight times
+//! [`TransportTimeouts::dead`]. The lane closes its connection, counts as up, and connects again for
+//! its next frame. Only the small lane of the lower ID never rests. A peer thus takes four file
+//! descriptors while data flows, and one otherwise.
 //!
 //! # Handshake
 //!

@@ -53,7 +53,7 @@ struct Incoming {
     replied: Instant,
 }
 
-/// A lane that a peer has connected. The peer is reachable only while both of its lanes exist.
+/// A lane that a peer has connected.
 struct IncomingLane {
     shared: Arc<Shared>,
     from: NodeId,
@@ -66,7 +66,8 @@ impl IncomingLane {
     fn new(shared: &Arc<Shared>, peer: Arc<Peer>, hello: &Hello) -> Self {
         let is_wanted = hello.purpose != Purpose::Return;
         let changed = |reachable| shared.tell_reachable(hello.node, reachable);
-        peer.lane_came(hello.lane, is_wanted, changed);
+        let may_rest = shared.may_rest(hello.lane, (hello.node, hello.to), hello.idle_delay_ms);
+        peer.lane_came(hello.lane, (is_wanted, may_rest), changed);
         Self {
             shared: Arc::clone(shared),
             from: hello.node,

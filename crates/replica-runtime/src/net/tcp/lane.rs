@@ -37,12 +37,17 @@ const UNSENT_BYTES: u32 = 128 * 1024;
 /// The maximum number of slices in one vectored write.
 const SLICES: usize = 64;
 
+/// A lane [may rest](Shared::may_rest) once it has had no data for so many times the peer timeout.
+const QUIET_TIMEOUTS: u32 = 8;
+
 /// Why a healthy connection is closed.
 enum End {
     /// The transport is stopping, and all queued frames have been written.
     Stopped,
     /// A field of the [`Hello`] has changed since the handshake.
     HelloChanged,
+    /// The lane has had no data for long. It counts as up, and connects again when it is needed.
+    Resting(watch::Receiver<()>),
 }
 
 /// One lane to one peer.
@@ -87,11 +92,12 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
         unread: BytesMut::new(),
     };
     let mut before = None;
+    let mut is_up = false;
     while !dialler.peer.is_retired() {
         let connected = tokio::select! {
             biased;
             () = stopped(&mut stop) => break,
-            connected = dialler.connect_when_wanted(before.is_none()) => connected,
+            connected = dialler.connect_when_wanted(!is_up) => connected,
         };
         drop(before.take());
         let ended = match connected {
@@ -109,9 +115,16 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
             }
             Err(error) => Err(error),
         };
+        is_up = ended.is_ok();
         match ended {
             Ok(End::Stopped) => break,
             Ok(End::HelloChanged) => continue,
+            Ok(End::Resting(mut roused)) => tokio::select! {
+                biased;
+                () = stopped(&mut stop) => break,
+                () = dialler.peer.queue(lane).used() => continue,
+                _ = roused.changed() => continue,
+            },
             Err(error) => dialler.is_down(&error),
         }
         let wait = async {
@@ -308,6 +321,7 @@ impl Dialler {
             replies: Replies::new(std::mem::take(&mut self.unread)),
         };
         writer.handle_replies()?;
+        let mut used = now;
         let mut timer = pin!(time::sleep_until(now));
         loop {
             writer.report_idle();
@@ -340,11 +354,21 @@ impl Dialler {
                     if self.request() != self.requested {
                         return Ok(End::HelloChanged);
                     }
+                    let may_rest = shared.may_rest(self.lane, (shared.node(), self.to), idle_delay_ms);
+                    let is_quiet = writer.heartbeats.is_postponing()
+                        && used.elapsed() / QUIET_TIMEOUTS >= timeouts.dead;
+                    if may_rest && is_quiet {
+                        let roused = peer.rouse.subscribe();
+                        let closed = time::timeout(timeouts.dead, writer.close(stream)).await;
+                        closed.unwrap_or(Err(LinkError::Dead(timeouts.dead)))?;
+                        return Ok(End::Resting(roused));
+                    }
                     writer.write_batch(stream).await?;
                     timer.as_mut().reset(writer.heartbeats.due());
                 }
                 () = peer.queue(self.lane).filled() => {
                     writer.write_some(stream).await?;
+                    used = Instant::now();
                 }
             }
         }

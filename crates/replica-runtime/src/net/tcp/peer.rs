@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::addresses::Addresses;
 use super::control::WayBack;
@@ -28,6 +28,8 @@ pub(super) struct Peer {
     pub(super) counters: PeerCounters,
     lanes: [LaneOfPeer; 2],
     pub(super) way_back: WayBack,
+    /// Tells the lanes that rest to connect again, or to find that they cannot.
+    pub(super) rouse: watch::Sender<()>,
     link: Mutex<Link>,
     greetings: Mutex<Greetings>,
 }
@@ -42,12 +44,14 @@ struct LaneOfPeer {
 
 #[derive(Debug, Default)]
 struct Link {
-    /// Whether this node has connected each lane.
+    /// Whether this node has connected each lane, or lets it rest.
     up: [bool; 2],
     /// The number of incoming connections on each lane. A new one may arrive before the old one
     /// ends.
     incoming: [usize; 2],
-    /// The number of those that the peer has opened for its own sake, and not only in return.
+    /// Whether each incoming lane may rest, so that its end says nothing about the peer.
+    may_rest: [bool; 2],
+    /// The number of connections that the peer has opened for its own sake, and not only in return.
     wanted: usize,
     /// Whether the peer has left the table. A new entry may then have the same ID.
     is_retired: bool,
@@ -77,6 +81,7 @@ impl Peer {
             counters: PeerCounters::default(),
             lanes: [lane(), lane()],
             way_back: WayBack::default(),
+            rouse: watch::Sender::new(()),
             link: Mutex::default(),
             greetings: Mutex::default(),
         }
@@ -92,19 +97,27 @@ impl Peer {
 
     /// Adds the peer to the list and wakes its lanes, or removes it from the list.
     pub(super) fn set_listed(&self, is_listed: bool) {
-        if !self.is_listed.swap(is_listed, Relaxed) && is_listed {
-            self.was_heard_of();
+        match (self.is_listed.swap(is_listed, Relaxed), is_listed) {
+            (false, true) => self.was_heard_of(),
+            (true, false) => self.rouse.send_replace(()),
+            _ => {}
         }
     }
 
     /// Returns whether the peer has a connection to this node.
     pub(super) fn has_incoming(&self) -> bool {
-        lock(&self.link).incoming != [0; 2]
+        let link = lock(&self.link);
+        link.incoming != [0; 2] || link.is_resting()
+    }
+
+    #[cfg(test)]
+    pub(super) fn incoming(&self) -> [usize; 2] {
+        lock(&self.link).incoming
     }
 
     pub(super) fn wants_link(&self) -> bool {
         let link = lock(&self.link);
-        link.wanted > 0 && !link.is_retired
+        (link.wanted > 0 || link.is_resting()) && !link.is_retired
     }
 
     pub(super) fn is_retired(&self) -> bool {
@@ -136,6 +149,8 @@ impl Peer {
         if is(greetings.latest) {
             return None;
         }
+        // A new process takes this node for unreachable until both lanes have come.
+        self.rouse.send_replace(());
         let other = greetings.latest.replace((process, address));
         let comes_back = is(std::mem::replace(&mut greetings.earlier, other));
         let was_told = (greetings.told).is_some_and(|told| told.elapsed() < TWINS_INTERVAL);
@@ -185,6 +200,7 @@ impl Peer {
         };
         let is_new = self.change(set, changed);
         self.queue(lane).close(self.counters.lane(lane));
+        self.rouse.send_replace(());
         is_new
     }
 
@@ -201,9 +217,15 @@ impl Peer {
     }
 
     /// Records a new incoming lane. Calls `changed` if the peer has become reachable.
-    pub(super) fn lane_came(&self, lane: Lane, is_wanted: bool, changed: impl FnOnce(bool)) {
+    pub(super) fn lane_came(
+        &self,
+        lane: Lane,
+        (is_wanted, may_rest): (bool, bool),
+        changed: impl FnOnce(bool),
+    ) {
         let add = |link: &mut Link| {
             link.incoming[lane as usize] += 1;
+            link.may_rest[lane as usize] = may_rest;
             link.wanted += usize::from(is_wanted);
         };
         self.change(add, changed);
@@ -216,7 +238,10 @@ impl Peer {
             link.incoming[lane as usize] -= 1;
             link.wanted -= usize::from(was_wanted);
         };
-        self.change(remove, changed);
+        self.change(remove, |is_reachable| {
+            self.rouse.send_replace(());
+            changed(is_reachable);
+        });
     }
 
     /// Applies `change`, and calls `changed` if the reachability has changed. The call happens
@@ -248,7 +273,13 @@ impl Link {
     /// Returns whether messages flow in both directions. A peer replies on the lanes that it
     /// dialled.
     fn is_reachable(&self) -> bool {
-        self.up == [true; 2] && !self.incoming.contains(&0) && !self.is_retired
+        let has_come = |lane: usize| self.incoming[lane] > 0 || self.may_rest[lane];
+        self.up == [true; 2] && has_come(0) && has_come(1) && !self.is_retired
+    }
+
+    /// Returns whether the small lane that this node has dialled stands for the peer's own.
+    const fn is_resting(&self) -> bool {
+        self.may_rest[Lane::Small as usize] && self.up[Lane::Small as usize]
     }
 }
 

@@ -88,6 +88,13 @@ impl Queue {
         }
     }
 
+    /// Completes when the queue has frames.
+    pub(super) async fn used(&self) {
+        while lock(&self.state).waiting.is_empty() {
+            self.filled().await;
+        }
+    }
+
     /// Completes when the queue may have frames.
     pub(super) async fn filled(&self) {
         self.filled.notified().await;

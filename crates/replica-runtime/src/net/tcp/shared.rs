@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::counters::Counters;
 use super::options::TransportOptions;
 use super::peer::Peer;
+use super::protocol::Lane;
 use super::resolver::Resolver;
 use super::table::Peers;
 use crate::cluster::ClusterId;
@@ -56,6 +57,20 @@ impl Shared {
     /// keeps connections open for its own sake.
     pub(super) fn wants(&self, peer: &Peer) -> bool {
         peer.is_listed() || self.own_address.is_some() && peer.wants_link()
+    }
+
+    /// Returns whether a lane `from` one node `to` another may close while it has no data.
+    ///
+    /// Only a node with many peers does that, and it then asks for an idle delay too. The small lane of
+    /// the lower ID stays, and its heartbeats show both ends that the other runs. A gossip link keeps
+    /// both small lanes, because they say which end wants it.
+    pub(super) fn may_rest(
+        &self,
+        lane: Lane,
+        (from, to): (NodeId, NodeId),
+        idle_delay_ms: u32,
+    ) -> bool {
+        idle_delay_ms > 0 && (lane == Lane::Large || from > to && !self.is_gossip)
     }
 
     /// Returns whether a warning that non-members can cause may be logged. The limit is one per

@@ -169,7 +169,8 @@ fn tcp_counter(name: &str) -> u64 {
 
 /// Returns the packets that an idle node sends per second, including TCP's acknowledgements.
 fn idle_packets(nodes: &[Process]) -> u64 {
-    thread::sleep(Duration::from_secs(3));
+    // Unused lanes close within this time.
+    thread::sleep(Duration::from_secs(20));
     let packets_before = tcp_counter("OutSegs");
     let dialled_before = tcp_counter("ActiveOpens");
     thread::sleep(IDLE_TIME);
@@ -183,6 +184,17 @@ fn idle_packets(nodes: &[Process]) -> u64 {
     );
     assert_eq!(run_on_all(nodes, "status"), vec![0; nodes.len()]);
     rate
+}
+
+/// Returns the most file descriptors that any node has.
+fn most_descriptors(nodes: &[Process]) -> usize {
+    let count = |node: &Process| {
+        let entries = fs::read_dir(format!("/proc/{}/fd", node.child.id()));
+        entries.expect("the node runs").count()
+    };
+    let most = nodes.iter().map(count).max().expect("a node");
+    println!("{} nodes: up to {most} descriptors each", nodes.len());
+    most
 }
 
 /// Pauses one node of an idle cluster, and waits until all others have noticed that and its return.
@@ -216,5 +228,6 @@ fn hundred_nodes_serve_a_thousand_clients_and_their_idle_traffic_levels_off() {
     let among_100 = idle_packets(&nodes);
     assert!(among_10.max(among_30).max(among_100) <= 350);
     assert!(among_100 <= among_30 * 3 / 2);
+    assert!(most_descriptors(&nodes) <= 150);
     pause_and_resume(&nodes);
 }

@@ -111,3 +111,63 @@ async fn idle_lane_stays_silent_until_data_reveals_that_the_peer_is_dead() {
     assert_eq!(frame.expect("the connection is open"), b"data"[..]);
     is_closed(&mut stream).await;
 }
+
+/// Connects two nodes that each list 16 others, and waits until their lanes have begun to rest.
+async fn resting_pair() -> ([TcpTransport; 2], [Records; 2]) {
+    let (transports, records) = pair_with(|options| {
+        options.timeouts.heartbeat = Duration::from_millis(20);
+        options.timeouts.dead = Duration::from_millis(400);
+    })
+    .await;
+    transports.iter().for_each(|it| list(it, 17));
+    until("one connection is left", || {
+        incoming(&transports) == [[0, 0], [1, 0]]
+    })
+    .await;
+    (transports, records)
+}
+
+/// Returns the connections that each of two nodes has accepted from the other, by lane.
+fn incoming([one, two]: &[TcpTransport; 2]) -> [[usize; 2]; 2] {
+    [(one, TWO), (two, ONE)].map(|(at, from)| at.shared.peers.get(from).expect("a peer").incoming())
+}
+
+#[tokio::test]
+async fn unused_lanes_close_without_an_outage_and_open_for_their_next_frame() {
+    let (transports, records) = resting_pair().await;
+    let [one, two] = &transports;
+    let mut control = Frame::from(vec![7]);
+    control.is_control = true;
+    for (from, to, at) in [(one, TWO, &records[1]), (two, ONE, &records[0])] {
+        assert!(from.is_reachable(to));
+        from.send(to, control.clone());
+        assert_eq!(next(&at.messages).await.1, [7][..]);
+    }
+    assert_eq!(incoming(&transports), [[0, 0], [1, 0]]);
+
+    for (from, to, at) in [(one, TWO, &records[1]), (two, ONE, &records[0])] {
+        for bytes in [10, 100_000] {
+            from.send(to, vec![1; bytes]);
+            assert_eq!(next(&at.messages).await.1.len(), bytes);
+        }
+    }
+    assert!(records.iter().all(|it| it.reachable.try_recv().is_err()));
+}
+
+#[tokio::test]
+async fn either_end_of_a_resting_link_notices_that_the_other_stops_and_returns() {
+    for (stays, goes) in [(0, 1), (1, 0)] {
+        let (transports, records) = resting_pair().await;
+        let options = transports[goes].shared.options.clone();
+        let (stayer, goer) = (transports[stays].shared.node(), options.node);
+        transports[goes].stop().await;
+        assert_eq!(next(&records[stays].reachable).await, (goer, false));
+
+        let listener = TcpListener::bind(transports[goes].address()).await;
+        let (handler, returned) = recorder();
+        let started = TcpTransport::start_on(listener.expect("the port is free"), options, handler);
+        let _returned = started.expect("it starts");
+        assert_eq!(next(&records[stays].reachable).await, (goer, true));
+        assert_eq!(next(&returned.reachable).await, (stayer, true));
+    }
+}
