@@ -6,21 +6,35 @@
 //!    reach. A suspected member refutes that with a higher version of its record.
 //! 3. Each node decides for itself that a member is down, once the suspicion has lasted.
 //! 4. A node keeps dialling former members, so that a partition heals without any seed.
+//! 5. A node asks its [seeds] for a first member, and has [synced](syncing) once it has the events of
+//!    one that has.
 //!
+//! Only for `replica-runtime`. Any release may change it.
 //! `docs/internals/design/members.md` gives the reasons.
 
+mod links;
 mod list;
 mod rings;
+mod seeds;
+mod syncing;
 #[cfg(test)]
 mod tests;
 
+use crdt::causal::CausalContext;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use crate::api::NodeId;
+use links::Link;
 pub use list::is_address;
 use list::{Buckets, List, Merge, Record, State};
 use rings::mix;
+use seeds::Seed;
+pub use seeds::SeedRequest;
+use syncing::Syncing;
+
+/// The interval of [`Members::handle_tick`].
+pub const TICK_MS: u64 = 100;
 
 /// How long a link may be missing before its peer is suspected. The transport has by then waited
 /// for heartbeats too.
@@ -29,21 +43,15 @@ const SUSPECT_MS: u64 = 2_000;
 /// The longest pause between two suspicions of a member that others can reach.
 const LONGEST_DOUBT_MS: u64 = 64_000;
 
-/// How long a seed or a former member is dialled, and how long the resulting link stays.
-const CONTACT_MS: u64 = 3_000;
-
-/// The intervals between attempts to reach a former member, and between digests.
+/// The intervals between attempts to reach a former member, and between digests or requests.
 const RETRY_MS: u64 = 5_000;
-const DIGEST_MS: u64 = 500;
+const REPEAT_MS: u64 = 500;
 
 /// The interval at which the links follow the list. Each change costs four connections.
 const RELINK_MS: u64 = 300;
 
 /// The most time that counts between two ticks. A node that was paused must suspect nobody for that.
 const LONGEST_STEP_MS: u64 = 500;
-
-/// How long a node looks for a member that has synced, before it takes the cluster for new.
-const FOUNDING_MS: u64 = 5_000;
 
 /// The most links besides the rings' that get changed records. Some transports link all nodes.
 const MOST_FURTHER_LINKS: usize = 12;
@@ -67,30 +75,22 @@ pub enum Message {
         wants_reply: bool,
     },
     Records(Vec<(NodeId, Record)>),
+    /// Shows that the sender has loaded its data and takes part. The reply repeats the sender's time.
+    Ping(Option<u64>),
+    Pong(Option<u64>),
+    /// Asks which events the receiver has for all keys.
+    AskEvents,
+    Events(CausalContext),
 }
 
-/// What is known about the other end of a link.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Link {
-    /// The peer has sent no message yet. It may be loading its data.
-    New,
-    Member,
-}
-
-/// Where a node that has not synced yet finds the cluster's data.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Source {
-    Unknown,
-    /// Any of these peers.
-    Members(Vec<NodeId>),
-    /// The node is the only member of a new cluster.
-    Nobody,
-}
+/// Returns the events that the node has for all keys.
+pub type Events<'a> = &'a dyn Fn() -> CausalContext;
 
 /// One node's part in the membership protocol.
 ///
-/// The driver calls [`handle_tick`](Self::handle_tick) about ten times a second. After any input,
-/// it sends the [messages](Self::take_messages).
+/// The driver calls [`handle_tick`](Self::handle_tick) every [`TICK_MS`], and then starts the
+/// [requests to seeds](Self::take_seed_requests). After any input, it sends the
+/// [messages](Self::take_messages), ahead of any data.
 #[derive(Debug)]
 pub struct Members {
     own: NodeId,
@@ -110,10 +110,10 @@ pub struct Members {
     due: Due,
     /// The [revision](List::revision) and the number of failing links that `watched` follows from.
     linked_for: Option<(u64, usize)>,
-    /// When the node first reached a seed or a peer, last heard of a node that is not on the list,
-    /// or last listed a synced member.
-    contacted_ms: Option<u64>,
-    is_own_seed: bool,
+    /// The round trip to the most distant recent peer.
+    round_trip_ms: u64,
+    seeds: Vec<Seed>,
+    syncing: Syncing,
     rivalries: u32,
     random: u64,
 }
@@ -156,8 +156,9 @@ impl Members {
             ticked_ms: 0,
             due: Due::default(),
             linked_for: None,
-            contacted_ms: None,
-            is_own_seed: false,
+            round_trip_ms: 0,
+            seeds: Vec::new(),
+            syncing: Syncing::default(),
             rivalries: 0,
             random,
         };
@@ -206,73 +207,12 @@ impl Members {
         self.rivalries >= MOST_RIVALRIES
     }
 
-    /// Returns where the cluster's data is.
-    ///
-    /// A peer that has not synced may be as empty as this node. It serves only if no member has
-    /// synced, as in a new cluster or after all nodes have restarted.
-    pub fn source(&self) -> Source {
-        let has_synced = |id: &NodeId| self.list.get(*id).is_some_and(|it| it.has_synced);
-        let synced: Vec<NodeId> = self.linked_members().filter(has_synced).collect();
-        if !synced.is_empty() {
-            return Source::Members(synced);
-        }
-        let has_waited = self
-            .contacted_ms
-            .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS);
-        let may_return = |it: &Record| it.has_synced && it.state != State::Left;
-        if !has_waited || self.may_know_of_data() {
-            Source::Unknown
-        } else if !self.links.is_empty() {
-            Source::Members(self.linked_members().collect())
-        } else if self.is_own_seed && !self.list.records().any(may_return) {
-            Source::Nobody
-        } else {
-            Source::Unknown
-        }
-    }
-
-    /// Returns whether a member has synced, or a linked node has yet to send its record. The latter
-    /// may be loading the cluster's data.
-    pub fn may_know_of_data(&self) -> bool {
-        self.links.values().any(|it| *it == Link::New) || self.has_synced_member()
-    }
-
-    fn has_synced_member(&self) -> bool {
-        self.list.members().any(|(_, it)| it.has_synced)
-    }
-
     pub fn take_messages(&mut self) -> Vec<(NodeId, Message)> {
         std::mem::take(&mut self.messages)
     }
 
-    /// Records that a link has opened, has shown its kind, or has closed (`None`).
-    pub fn handle_link(&mut self, peer: NodeId, link: Option<Link>) {
-        let Some(link) = link else {
-            self.links.remove(&peer);
-            return;
-        };
-        self.contacted_ms.get_or_insert(self.now_ms);
-        if let Some((_, until_ms)) = self.contacts.get_mut(&peer) {
-            *until_ms = self.now_ms + CONTACT_MS;
-        }
-        if link == Link::Member {
-            self.send_digest(peer);
-        }
-        self.links.insert(peer, link);
-    }
-
-    /// Records a node that a seed has named, which may be this node.
-    pub fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
-        self.contacted_ms.get_or_insert(self.now_ms);
-        self.is_own_seed |= node == self.own;
-        if !self.list.is_alive(node) {
-            self.contacted_ms = Some(self.now_ms);
-            let until_ms = self.now_ms + CONTACT_MS;
-            self.contacts.insert(node, (address, until_ms));
-        }
-    }
-
-    pub fn handle_message(&mut self, from: NodeId, message: Message) {
+    pub fn handle_message(&mut self, from: NodeId, message: Message, events: Events<'_>) {
+        self.note_running(from);
         match message {
             Message::Digest(digest) if digest == self.list.digest() => {}
             Message::Digest(_) => self.send_buckets(from, true),
@@ -286,18 +226,24 @@ impl Members {
                 }
             }
             Message::Records(records) => self.merge_all(from, records),
+            Message::Ping(sent_ms) => self.messages.push((from, Message::Pong(sent_ms))),
+            Message::Pong(Some(sent_ms)) => self.note_round_trip(from, sent_ms),
+            Message::Pong(None) => {}
+            Message::AskEvents => self.tell_events(from, events),
+            Message::Events(theirs) => self.note_events(from, theirs),
         }
     }
 
     /// Runs the timers. `elapsed_ms` is the time since [`new`](Self::new).
-    pub fn handle_tick(&mut self, elapsed_ms: u64) {
-        self.now_ms += (elapsed_ms - self.ticked_ms).min(LONGEST_STEP_MS);
+    pub fn handle_tick(&mut self, elapsed_ms: u64, events: Events<'_>) {
+        let step_ms = (elapsed_ms - self.ticked_ms).min(LONGEST_STEP_MS);
+        self.now_ms += step_ms;
         self.ticked_ms = elapsed_ms;
         let now_ms = self.now_ms;
-        self.list.expire(now_ms);
-        // The last synced member may leave only to restart.
-        if self.has_synced_member() {
-            self.contacted_ms = Some(now_ms);
+        self.follow_distance(step_ms);
+        self.list.expire(self.opening_ms(), now_ms);
+        if !self.has_synced() {
+            self.advance_syncing(events);
         }
         let is_loading = |id: &NodeId| self.links.get(id) == Some(&Link::New);
         self.contacts
@@ -307,15 +253,17 @@ impl Members {
             self.relink();
         }
         self.pass_on_news();
-        if take_due(&mut self.due.digest_ms, DIGEST_MS, now_ms) {
+        if take_due(&mut self.due.digest_ms, REPEAT_MS, now_ms) {
             let choice = self.random() as usize % self.links.len().max(1);
             let peer = self.linked_members().nth(choice);
             peer.into_iter().for_each(|peer| self.send_digest(peer));
+            self.ping(false);
         }
         if take_due(&mut self.due.retry_ms, RETRY_MS, now_ms) {
+            self.ping(true);
             let random = self.random();
             if let Some((node, record)) = self.list.choose_lost(random) {
-                let contact = (record.address.clone(), now_ms + CONTACT_MS);
+                let contact = (record.address.clone(), self.contact_end_ms());
                 self.contacts.entry(node).or_insert(contact);
             }
         }
@@ -326,19 +274,13 @@ impl Members {
         self.raise_above(self.record.version);
     }
 
-    /// Tells the others that this node has the cluster's data.
-    pub fn set_synced(&mut self) {
-        self.record.has_synced = true;
-        self.raise_above(self.record.version);
-    }
-
     /// Continues under another ID, and leaves the previous one to the [twin](Self::has_twin).
     pub fn rename(&mut self, own: NodeId) {
         self.list.remove(self.own);
         self.own = own;
         self.rivalries = 0;
         // The seed that has reported the twin says nothing about the cluster's age.
-        self.contacted_ms = None;
+        self.syncing.latest_sign_ms = None;
         self.publish();
     }
 
@@ -387,10 +329,11 @@ impl Members {
     }
 
     fn suspect_silent(&mut self) {
+        let opening_ms = self.opening_ms();
         for (id, watch) in &mut self.watched {
             if self.links.contains_key(id) {
                 *watch = Watch::new(self.now_ms);
-            } else if self.now_ms >= watch.seen_ms + watch.patience_ms {
+            } else if self.now_ms >= watch.seen_ms + watch.patience_ms + opening_ms {
                 watch.patience_ms += watch.patience_ms.min(LONGEST_DOUBT_MS);
                 if self.list.suspect(*id, self.now_ms) {
                     self.news.insert(*id, self.own);
@@ -403,7 +346,7 @@ impl Members {
     fn relink(&mut self) {
         let is_failing = |id: NodeId| {
             let watch = self.watched.get(&id);
-            watch.is_some_and(|it| self.now_ms >= it.seen_ms + SUSPECT_MS)
+            watch.is_some_and(|it| self.now_ms >= it.seen_ms + SUSPECT_MS + self.opening_ms())
         };
         let failing = self.watched.keys().filter(|id| is_failing(**id)).count();
         let state = Some((self.list.revision(), failing));
@@ -461,11 +404,6 @@ impl Members {
         for part in records.chunks(MOST_RECORDS) {
             self.messages.push((to, Message::Records(part.to_vec())));
         }
-    }
-
-    fn linked_members(&self) -> impl Iterator<Item = NodeId> {
-        let links = self.links.iter();
-        links.filter_map(|(peer, link)| (*link == Link::Member).then_some(*peer))
     }
 
     const fn random(&mut self) -> u64 {

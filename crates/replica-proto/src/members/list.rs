@@ -27,7 +27,7 @@ const BUCKETS: usize = 32;
 pub(super) type Buckets = [u32; BUCKETS];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum State {
+pub(super) enum State {
     Alive,
     Suspect,
     Left,
@@ -223,9 +223,9 @@ impl List {
     }
 
     /// Declares the members down that have long been suspected, and forgets old records.
-    pub(super) fn expire(&mut self, now_ms: u64) {
+    pub(super) fn expire(&mut self, allowance_ms: u64, now_ms: u64) {
         while let Some(&(since_ms, id)) = self.suspected.first()
-            && since_ms + DOWN_MS <= now_ms
+            && since_ms + DOWN_MS + allowance_ms <= now_ms
             && let Some(mut entry) = self.take(id)
         {
             entry.verdict = Verdict::Failed;

@@ -1,4 +1,9 @@
 //! Seeded runs of the membership protocol. `MEMBER_SEEDS=FROM..TO` selects the seeds.
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "a test's settings and figures"
+)]
 
 mod world;
 
@@ -6,9 +11,12 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::list::MOST_LOST;
-use super::{Link, Members, Message, Source};
+use super::syncing::Source;
+use super::{Events, Members, Message};
 use crate::api::NodeId;
 use world::{World, ordered};
+
+const EMPTY: Events<'_> = &|| world::events(false);
 
 fn seeds(default: &str) -> std::ops::Range<u64> {
     let seeds = std::env::var("MEMBER_SEEDS").unwrap_or_else(|_| default.into());
@@ -21,18 +29,14 @@ fn live(seed: u64, size: usize, allowance: u64, partition_ms: u64) {
     println!("MEMBER_SEEDS={seed}..{} with {size} nodes", seed + 1);
     let mut world = World::new(seed, size + 1);
     world.loss = 0.1;
-    world.settle("forming", 10_000 * allowance);
-    // Real members sync within seconds. While none has, each tick visits the whole list.
-    for process in &mut world.processes {
-        process.members.set_synced();
-    }
+    world.settle("forming", 15_000 * allowance);
+    world.write();
     world.run(5_000);
     let degrees = world.degrees();
     assert!(degrees.iter().all(|links| *links <= 8), "{degrees:?}");
 
     let newcomer = world.start();
-    // The newcomer asks its seed within a second.
-    world.settle("a join", 3_000 * allowance + 1_000);
+    world.settle("a join", 3_000 * allowance + 5_000);
     world.run(2_000);
     world.loss = 0.0;
     world.shut_down(newcomer);
@@ -94,10 +98,32 @@ fn large_clusters_agree_and_heal_after_an_hour() {
 }
 
 #[test]
+fn distant_members_are_not_reported_down() {
+    for seed in seeds("0..2") {
+        for (size, round_trip_ms) in [(2, 500), (12, 500), (30, 500), (12, 1_000)] {
+            println!("MEMBER_SEEDS={seed}..{}, {size} nodes", seed + 1);
+            let mut world = World::new(seed, size);
+            world.round_trip_ms = round_trip_ms;
+            world.settle("forming", 120_000);
+            world.write();
+            for _ in 0..4 {
+                world.start();
+                world.settle("a join", 60_000);
+                let paused = choose(&mut world);
+                world.processes[paused].paused_until_ms = world.now_ms + 3_000;
+                world.run(30_000);
+            }
+            world.processes[1].is_running = false;
+            world.settle("a crash", 15_000 + 20 * round_trip_ms);
+        }
+    }
+}
+
+#[test]
 fn node_that_was_cut_off_alone_returns_and_has_nobody_declared_down() {
     for seed in seeds("0..2") {
         let mut world = World::new(seed, 40);
-        world.settle("forming", 10_000);
+        world.settle("forming", 15_000);
         world.seeds.clear();
         world.processes[7].side = 1;
         world.settle("losing all others", 30_000);
@@ -112,7 +138,7 @@ fn node_that_was_cut_off_alone_returns_and_has_nobody_declared_down() {
 fn one_way_links_cause_no_down_and_little_traffic() {
     for seed in seeds("0..2") {
         let mut world = World::new(seed, 20);
-        world.settle("forming", 10_000);
+        world.settle("forming", 15_000);
         while world.one_way.len() < 20 {
             let pair = ordered(choose(&mut world), choose(&mut world));
             world.one_way.insert(pair);
@@ -129,7 +155,7 @@ fn one_way_links_cause_no_down_and_little_traffic() {
 fn one_of_two_nodes_with_the_same_id_takes_another() {
     for seed in seeds("0..2") {
         let mut world = World::new(seed, 30);
-        world.settle("forming", 10_000);
+        world.settle("forming", 15_000);
         world.run(5_000);
         // The transport admits only one twin, so the seed must have no link to the first.
         let seed_id = world.id(0);
@@ -144,8 +170,8 @@ fn one_of_two_nodes_with_the_same_id_takes_another() {
 
 /// Opens a link and delivers messages until both ends are quiet.
 fn connect(one: &mut Members, other: &mut Members) {
-    one.handle_link(other.own(), Some(Link::Member));
-    other.handle_link(one.own(), Some(Link::Member));
+    one.handle_opened(other.own());
+    other.handle_opened(one.own());
     exchange(one, other);
 }
 
@@ -159,7 +185,7 @@ fn exchange(one: &mut Members, other: &mut Members) {
 fn deliver(from: &mut Members, to: &mut Members) {
     for (receiver, message) in from.take_messages() {
         if receiver == to.own() {
-            to.handle_message(from.own(), message);
+            to.handle_message(from.own(), message, EMPTY);
         }
     }
 }
@@ -170,7 +196,7 @@ fn node(id: u32) -> Members {
 
 fn run_for(members: &mut Members, ms: u64) {
     for _ in 0..ms / 500 {
-        members.handle_tick(members.ticked_ms + 500);
+        members.handle_tick(members.ticked_ms + 500, EMPTY);
     }
 }
 
@@ -188,13 +214,13 @@ fn list_stays_bounded_under_churn_and_forgets_in_the_end() {
             passing.leave();
             exchange(&mut survivor, &mut passing);
         }
-        survivor.handle_link(NodeId(id), None);
+        survivor.handle_closed(NodeId(id));
         run_for(&mut survivor, 500);
     }
     run_for(&mut survivor, 60_000);
     assert_eq!(ids(&survivor), [1]);
     assert_eq!(survivor.list.len(), 1 + 2 * MOST_LOST);
-    survivor.list.expire(25 * 3_600_000);
+    survivor.list.expire(0, 25 * 3_600_000);
     assert_eq!(survivor.list.len(), 1);
 }
 
@@ -220,7 +246,7 @@ fn node_founds_a_cluster_only_after_it_has_reached_a_seed_and_waited() {
     first.handle_contact(NodeId(1), None);
     assert_eq!(first.source(), Source::Unknown);
     run_for(&mut first, 5_000);
-    assert_eq!(first.source(), Source::Nobody);
+    assert!(first.has_synced());
 }
 
 #[test]
@@ -236,7 +262,7 @@ fn node_founds_no_cluster_while_another_seed_replies_or_if_it_is_no_seed_itself(
             assert_eq!(new.source(), Source::Unknown);
         }
         run_for(&mut new, 5_000);
-        assert_eq!(new.source() == Source::Nobody, is_own_seed);
+        assert_eq!(new.has_synced(), is_own_seed);
     }
 }
 
@@ -245,7 +271,7 @@ fn new_nodes_stay_linked_to_a_seed_that_loads_its_data() {
     let (mut new, mut other) = (node(1), node(2));
     connect(&mut new, &mut other);
     new.handle_contact(NodeId(3), None);
-    new.handle_link(NodeId(3), Some(Link::New));
+    new.handle_opened(NodeId(3));
     run_for(&mut new, 30_000);
     assert!(new.dialled().contains(&(NodeId(3), None)));
     assert_eq!(new.source(), Source::Unknown);
@@ -262,16 +288,16 @@ fn first_node_founds_the_cluster_after_a_short_visit() {
         connect(&mut first, &mut visitor);
         visitor.leave();
         exchange(&mut first, &mut visitor);
-        first.handle_link(NodeId(2), None);
+        first.handle_closed(NodeId(2));
         run_for(&mut first, 5_000);
-        assert_eq!(first.source(), Source::Nobody);
+        assert!(first.has_synced());
     }
 }
 
 #[test]
 fn messages_keep_their_bytes() {
     let mut members = Members::new(NodeId(7), Some("h:1".into()), 300, 0);
-    members.handle_link(NodeId(8), Some(Link::Member));
+    members.send_digest(NodeId(8));
     let (hashes, wants_reply) = (Box::default(), false);
     members.handle_message(
         NodeId(8),
@@ -279,6 +305,7 @@ fn messages_keep_their_bytes() {
             hashes,
             wants_reply,
         },
+        EMPTY,
     );
     let encode = |(_, message)| postcard::to_stdvec(&message).expect("plain data");
     let encoded: Vec<_> = members.take_messages().into_iter().map(encode).collect();

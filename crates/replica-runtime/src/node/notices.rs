@@ -4,9 +4,7 @@ mod feeds;
 mod gossip;
 mod polls;
 mod seeds;
-mod syncing;
 
-use crdt::causal::CausalContext;
 use replica::{Config, NodeId};
 use replica_proto::members::{self, is_address};
 use serde::{Deserialize, Serialize};
@@ -22,11 +20,13 @@ use super::service::NOTICE;
 use crate::cluster::Seed;
 use crate::host::{Control, Host};
 use crate::net::Frame;
+use crate::net::tcp::SeedError;
 use crate::system::lock;
 use feeds::Feeds;
 use gossip::Gossip;
 pub(super) use gossip::{Local, Standing, random_id};
 use polls::Polls;
+use seeds::Asking;
 pub(super) use seeds::Seeds;
 
 /// The interval of heartbeats and retransmissions.
@@ -46,12 +46,7 @@ pub(super) enum Notice {
     /// Asks for the address of a node. The receiver replies only if it reaches that node.
     AskAddress(NodeId),
     Address(NodeId, String),
-    /// Announces that a gossip node has loaded its data, and takes part in the membership protocol.
-    Running,
     Members(members::Message),
-    /// Asks which events the receiver has for all keys.
-    AskEvents,
-    Events(CausalContext),
     /// The presence of devices in the named document.
     #[cfg(feature = "documents")]
     Presence(String, crdt::document::cluster::internal::Announcement),
@@ -62,6 +57,8 @@ pub(super) enum Event {
     Connected(NodeId),
     Locate(NodeId, oneshot::Sender<String>),
     Seed(Seed),
+    /// The request to the seed at this position has ended, and why no address has replied.
+    SeedEnd(usize, Option<SeedError>),
     /// The seed with this name has refused the node for this reason.
     Refusal(String, String),
     /// The node shuts down. The sender is dropped once that is announced.
@@ -122,12 +119,7 @@ impl Notices {
             return;
         };
         let gossip = config.gossip.is_some().then(|| {
-            let start = |seeds: Seeds| {
-                (
-                    seeds.finder.clone(),
-                    seeds.start(&self.rosters, &self.events),
-                )
-            };
+            let start = |seeds| Asking::new(seeds, self.events.clone());
             let shown = (ends.standing, ends.roster.clone());
             Gossip::new(host, (local, control.clone()), ends.seeds.map(start), shown)
         });
@@ -190,6 +182,18 @@ impl Outbox {
             host.send(to, encode(self.stamp, notice));
         }
     }
+
+    /// Sends the pending messages of `members`. Control frames overtake the data, but
+    /// a transport that stops does not wait for them.
+    fn flush(&self, members: &mut members::Members, is_control: bool) {
+        for (to, message) in members.take_messages() {
+            let mut frame = encode(self.stamp, &Notice::Members(message));
+            frame.is_control = is_control;
+            if let Some(host) = self.host.upgrade() {
+                host.send(to, frame);
+            }
+        }
+    }
 }
 
 struct Task {
@@ -244,13 +248,18 @@ impl Task {
             Event::Received(from, notice) => self.receive(host, from, notice),
             Event::Connected(peer) => {
                 if let Some(gossip) = &mut self.gossip {
-                    gossip.handle_connected(host, peer);
+                    gossip.handle_connected(host, peer, &self.outbox);
                 }
-                self.ask(peer);
+                self.feeds.ask(peer, &self.outbox);
             }
             Event::Seed(seed) => {
                 if let Some(gossip) = &mut self.gossip {
                     gossip.handle_seed(host, seed);
+                }
+            }
+            Event::SeedEnd(seed, trouble) => {
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.handle_seed_end(seed, trouble);
                 }
             }
             Event::Refusal(seed, cause) => {
@@ -287,16 +296,8 @@ impl Task {
                     let _cancelled = found.send(address.clone());
                 }
             }
-            (notice, Some(gossip)) => gossip.receive(from, notice, outbox),
-            (_, None) => {}
-        }
-    }
-
-    /// Sends a peer the requests that would otherwise wait for a tick.
-    fn ask(&self, peer: NodeId) {
-        self.feeds.ask(peer, &self.outbox);
-        if self.gossip.is_some() {
-            self.outbox.send(peer, &Notice::Running);
+            (Notice::Members(message), Some(gossip)) => gossip.receive(from, message, outbox),
+            _ => {}
         }
     }
 
@@ -334,7 +335,7 @@ mod tests {
             time_ns: 9,
         };
         let keys = Some(vec!["k".into()]);
-        let notices: [(_, &[u8]); 8] = [
+        let notices: [(_, &[u8]); 5] = [
             (Notice::AskChanges(Some(next)), b"\0\x01\x08\x09"),
             (
                 Notice::Changes(None, Page { keys, next }),
@@ -342,10 +343,7 @@ mod tests {
             ),
             (Notice::AskAddress(node), b"\x02\x07"),
             (Notice::Address(node, "h".into()), b"\x03\x07\x01h"),
-            (Notice::Running, b"\x04"),
-            (Notice::Members(members::Message::Digest(5)), b"\x05\0\x05"),
-            (Notice::AskEvents, b"\x06"),
-            (Notice::Events(CausalContext::default()), b"\x07\0"),
+            (Notice::Members(members::Message::Digest(5)), b"\x04\0\x05"),
         ];
         for (notice, bytes) in notices {
             assert_eq!(postcard::to_stdvec(&notice).as_deref(), Ok(bytes));

@@ -1,21 +1,28 @@
 //! Nodes in virtual time, over links that open and close as TCP connections do.
 
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Dot};
 use rand::rngs::ChaCha8Rng;
+use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::NodeId;
-use crate::members::{Link, Members, Message};
+use crate::members::{Members, Message};
 
 pub(super) const STEP_MS: u64 = 100;
 
-/// How long the transport takes to open a link, and to close one whose peer is silent.
+/// How long the transport takes to open a link between neighbours, and to close one whose peer is silent.
 const OPENING_MS: u64 = 200;
 const DEAD_MS: u64 = 2_500;
 
 pub(super) struct Process {
     pub(super) members: Members,
     pub(super) is_running: bool,
+    /// Whether the process has the one write that exists.
+    has_data: bool,
+    /// When its request to a seed ends, and the seed if it could be reached.
+    asking: Option<(u64, Option<usize>)>,
     pub(super) paused_until_ms: u64,
     /// Processes on different sides cannot reach each other.
     pub(super) side: u8,
@@ -44,13 +51,16 @@ pub(super) struct World {
     pub(super) processes: Vec<Process>,
     pub(super) seeds: Vec<usize>,
     pub(super) loss: f64,
+    /// The round trip between processes whose indexes are not both even or both odd.
+    pub(super) round_trip_ms: u64,
+    has_data: bool,
     /// The pairs of which one cannot dial the other. A link needs both directions.
     pub(super) one_way: BTreeSet<(usize, usize)>,
     /// Who has taken whom off its list, although that one runs and can be reached.
     pub(super) false_downs: Vec<(usize, NodeId)>,
     pub(super) records_sent: usize,
     pairs: BTreeMap<(usize, usize), Pair>,
-    flights: Vec<(usize, usize, Message)>,
+    flights: Vec<(u64, usize, usize, Message)>,
     by_id: BTreeMap<NodeId, usize>,
 }
 
@@ -63,6 +73,8 @@ impl World {
             processes: Vec::new(),
             seeds: vec![0],
             loss: 0.0,
+            round_trip_ms: 0,
+            has_data: false,
             one_way: BTreeSet::new(),
             false_downs: Vec::new(),
             records_sent: 0,
@@ -85,8 +97,12 @@ impl World {
     pub(super) fn start_as(&mut self, id: NodeId) -> usize {
         let index = self.processes.len();
         let unix_ms = self.rng.random_range(1_770_000_000_000..1_830_000_000_000);
+        let mut members = Members::new(id, Some(index.to_string()), unix_ms, self.rng.random());
+        members.set_seeds(1);
         self.processes.push(Process {
-            members: Members::new(id, Some(index.to_string()), unix_ms, self.rng.random()),
+            members,
+            has_data: false,
+            asking: None,
             is_running: true,
             paused_until_ms: 0,
             side: 0,
@@ -120,6 +136,12 @@ impl World {
         self.processes[index].is_running = false;
     }
 
+    /// Gives all processes a write. From now on, none may report that it has synced without that.
+    pub(super) fn write(&mut self) {
+        self.has_data = true;
+        self.processes.iter_mut().for_each(|it| it.has_data = true);
+    }
+
     /// Returns the number of links of each process.
     pub(super) fn degrees(&self) -> Vec<usize> {
         let mut degrees = vec![0; self.processes.len()];
@@ -136,8 +158,8 @@ impl World {
         }
     }
 
-    /// Runs until each node lists exactly the running nodes on its side. Panics after `limit_ms`,
-    /// or if a healthy member was reported down.
+    /// Runs until each node has synced, and lists exactly the running nodes on its side. Panics after
+    /// `limit_ms`, or if a healthy member was reported down.
     pub(super) fn settle(&mut self, what: &str, limit_ms: u64) {
         let start_ms = self.now_ms;
         while !self.is_settled() {
@@ -158,15 +180,19 @@ impl World {
             }
         }
         let mut processes = running.iter().map(|index| &self.processes[*index]);
-        processes.all(|process| process.listed == sides[&process.side])
+        processes.all(|it| it.members.has_synced() && it.listed == sides[&it.side])
     }
 
     fn step(&mut self) {
         self.now_ms += STEP_MS;
-        for (from, to, message) in std::mem::take(&mut self.flights) {
+        let arrived = self.flights.extract_if(.., |it| it.0 <= self.now_ms);
+        for (_, from, to, message) in arrived.collect::<Vec<_>>() {
             if self.is_awake(to) && !self.rng.random_bool(self.loss) {
                 let from = self.id(from);
-                self.processes[to].members.handle_message(from, message);
+                let Process {
+                    members, has_data, ..
+                } = &mut self.processes[to];
+                members.handle_message(from, message, &|| events(*has_data));
             }
         }
         self.update_links();
@@ -181,7 +207,13 @@ impl World {
     fn tick(&mut self, index: usize) {
         let process = &mut self.processes[index];
         let elapsed_ms = (self.now_ms - process.started_ms) * process.speed / 100;
-        process.members.handle_tick(elapsed_ms);
+        process
+            .members
+            .handle_tick(elapsed_ms, &|| events(process.has_data));
+        assert!(
+            process.has_data == self.has_data || !process.members.has_synced(),
+            "process {index} has synced without the data"
+        );
         if process.members.has_twin() {
             let id = NodeId(self.rng.random());
             self.close_links_of(index);
@@ -193,21 +225,28 @@ impl World {
         self.note_downs(index);
     }
 
-    /// A node asks its seed every second while it is alone, and otherwise rarely.
     fn ask_seed(&mut self, index: usize) {
-        let seconds = match self.processes[index].listed.len() as u64 {
-            0 | 1 => 1,
-            members => members.max(5),
-        };
-        let is_due = (self.now_ms / STEP_MS + index as u64 * 7).is_multiple_of(10 * seconds);
-        if is_due && !self.seeds.is_empty() {
-            let seed = self.seeds[self.rng.random_range(0..self.seeds.len())];
-            if self.can_link(index, seed) {
-                let id = self.id(seed);
-                let members = &mut self.processes[index].members;
-                members.handle_contact(id, Some(seed.to_string()));
+        if let Some((_, seed)) = self.processes[index]
+            .asking
+            .take_if(|it| it.0 <= self.now_ms)
+        {
+            let contact = seed.map(|seed| (self.id(seed), seed.to_string()));
+            let members = &mut self.processes[index].members;
+            if let Some((id, address)) = contact {
+                members.handle_contact(id, Some(address));
             }
+            members.handle_seed_end(0);
         }
+        for _ in self.processes[index].members.take_seed_requests() {
+            let seed = self.seeds.choose(&mut self.rng).copied();
+            let seed = seed.filter(|seed| self.can_link(index, *seed));
+            let wait_ms = seed.map_or(DEAD_MS, |seed| 4 * self.round_trip_ms(index, seed));
+            self.processes[index].asking = Some((self.now_ms + wait_ms, seed));
+        }
+    }
+
+    const fn round_trip_ms(&self, one: usize, other: usize) -> u64 {
+        self.round_trip_ms * ((one + other) % 2) as u64
     }
 
     fn send(&mut self, from: usize) {
@@ -222,7 +261,8 @@ impl World {
                 pair.is_some_and(|it| it.is_up) && self.can_link(from, *to)
             };
             if let Some(to) = candidates.find(is_linked) {
-                self.flights.push((from, to, message));
+                let arrival_ms = self.now_ms + self.round_trip_ms(from, to) / 2;
+                self.flights.push((arrival_ms, from, to, message));
             }
         }
     }
@@ -253,7 +293,21 @@ impl World {
             } else {
                 pair.wrong_ms + STEP_MS
             };
-            if pair.wrong_ms >= if works { OPENING_MS } else { DEAD_MS } {
+            // TCP, TLS and the handshake take four round trips, and the other end then dials back.
+            let handshakes_ms = 8 * self.round_trip_ms(one, other) * u64::from(should_be_up);
+            if pair.is_up && works && self.rng.random_ratio(1, 10) {
+                let has_data = self.processes[one].has_data || self.processes[other].has_data;
+                for end in [one, other] {
+                    self.processes[end].has_data = has_data;
+                }
+            }
+            if pair.wrong_ms
+                >= if works {
+                    OPENING_MS + handshakes_ms
+                } else {
+                    DEAD_MS
+                }
+            {
                 pair.is_up = should_be_up;
                 self.tell_ends(one, other, should_be_up);
             }
@@ -276,7 +330,11 @@ impl World {
         for (at, peer) in [(one, other), (other, one)] {
             let peer = self.id(peer);
             let members = &mut self.processes[at].members;
-            members.handle_link(peer, is_up.then_some(Link::Member));
+            if is_up {
+                members.handle_opened(peer);
+            } else {
+                members.handle_closed(peer);
+            }
         }
     }
 
@@ -312,4 +370,11 @@ impl World {
 
 pub(super) fn ordered(one: usize, other: usize) -> (usize, usize) {
     (one.min(other), one.max(other))
+}
+
+pub(super) fn events(has_data: bool) -> CausalContext {
+    has_data
+        .then(|| Dot::new(ReplicaId(1), 1))
+        .into_iter()
+        .collect()
 }

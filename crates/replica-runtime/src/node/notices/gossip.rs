@@ -3,28 +3,23 @@
 use crdt::causal::CausalContext;
 use replica::NodeId;
 use replica::api::MAX_NODES;
-use replica_proto::members::{Link, Members};
-use std::collections::BTreeMap;
+use replica_proto::members::{Members, Message, TICK_MS};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::syncing::Syncing;
-use super::{Notice, Outbox};
+use super::Outbox;
+use super::seeds::Asking;
 use crate::cluster::Seed;
 use crate::host::{Control, Host, Signal};
-use crate::net::tcp::Finder;
+use crate::net::tcp::SeedError;
 use crate::node::identity::Mismatch;
 use crate::node::members::{MemberEvent, Roster};
 use crate::system::{milliseconds, random, unix_ms};
 
 /// The interval of [`Gossip::tick`].
-pub(super) const TICK: Duration = Duration::from_millis(100);
-
-/// The ticks between two [`Notice::Running`] to a peer that has not replied.
-const ANNOUNCE_TICKS: u64 = 5;
+pub(super) const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// The ticks after which the transport gets an unchanged list of peers again. It then frees those
 /// whose connections have closed.
@@ -68,15 +63,12 @@ pub(super) struct Gossip {
     members: Members,
     local: Box<dyn Local>,
     control: Control,
-    /// The means to take another ID, and the tasks that ask the seeds, on a node without a number.
-    seeds: Option<(Finder, JoinSet<()>)>,
+    /// The means to ask the seeds and to take another ID, on a node without a number.
+    seeds: Option<Asking>,
     latest_seed: Option<NodeId>,
     refusal: Option<Refusal>,
     /// The ID that this node had before it met a twin.
     given_up: Option<NodeId>,
-    links: BTreeMap<NodeId, Link>,
-    /// `None` once the node has synced.
-    syncing: Option<Syncing>,
     /// What the transport was last told to dial, and what the handle was last told.
     dialled: Vec<(NodeId, Option<String>)>,
     revision: Option<u64>,
@@ -90,12 +82,14 @@ impl Gossip {
     pub(super) fn new(
         host: &Host,
         (local, control): (Box<dyn Local>, Control),
-        seeds: Option<(Finder, JoinSet<()>)>,
+        seeds: Option<Asking>,
         (standing, roster): (watch::Sender<Standing>, watch::Sender<Arc<Roster>>),
     ) -> Self {
         let own = host.node();
         let mut members = Members::new(own, host.address_of(own), unix_ms(), random());
-        if host.peers().is_empty() && seeds.as_ref().is_none_or(|(_, tasks)| tasks.is_empty()) {
+        let names = seeds.as_ref().map_or(0, |it| it.seeds.names.len());
+        members.set_seeds(names);
+        if host.peers().is_empty() && names == 0 {
             members.handle_contact(own, None);
         }
         let mut gossip = Self {
@@ -106,8 +100,6 @@ impl Gossip {
             latest_seed: None,
             refusal: None,
             given_up: None,
-            links: BTreeMap::new(),
-            syncing: Some(Syncing::default()),
             dialled: Vec::new(),
             revision: None,
             standing,
@@ -124,29 +116,31 @@ impl Gossip {
         self.follow_address(host);
         self.follow_links(host, outbox);
         self.members
-            .handle_tick(milliseconds(self.started.elapsed()));
+            .handle_tick(milliseconds(self.started.elapsed()), &|| {
+                self.local.events()
+            });
         if self.members.has_twin() {
             self.rename();
         }
-        if let Some(syncing) = &mut self.syncing
-            && syncing.advance(self.members.source(), self.ticks, &*self.local, outbox)
-        {
-            self.syncing = None;
-            self.members.set_synced();
+        if let Some(asking) = &mut self.seeds {
+            for request in self.members.take_seed_requests() {
+                asking.start(request);
+            }
         }
-        self.flush(outbox);
+        outbox.flush(&mut self.members, true);
         self.dial(host);
         self.publish(host);
     }
 
     /// Starts afresh with a peer that has just connected, and may have restarted.
-    pub(super) fn handle_connected(&mut self, host: &Host, peer: NodeId) {
+    pub(super) fn handle_connected(&mut self, host: &Host, peer: NodeId, outbox: &Outbox) {
         if host.is_reachable(peer) && self.local.mismatch(peer).is_none() {
             self.follow_address(host);
-            if self.links.insert(peer, Link::New).is_none() {
+            if !self.members.linked().any(|it| it == peer) {
                 self.tell_protocol(host, peer, true);
             }
-            self.members.handle_link(peer, Some(Link::New));
+            self.members.handle_opened(peer);
+            outbox.flush(&mut self.members, true);
         }
     }
 
@@ -163,6 +157,13 @@ impl Gossip {
         }
     }
 
+    pub(super) fn handle_seed_end(&mut self, seed: usize, trouble: Option<SeedError>) {
+        self.members.handle_seed_end(seed);
+        if let Some(asking) = &mut self.seeds {
+            asking.log(seed, trouble, self.members.is_alone());
+        }
+    }
+
     pub(super) fn handle_refusal(&mut self, seed: String, cause: String) {
         self.refusal = Some(Refusal {
             seed,
@@ -172,40 +173,16 @@ impl Gossip {
         });
     }
 
-    pub(super) fn receive(&mut self, from: NodeId, notice: Notice, outbox: &Outbox) {
-        match notice {
-            Notice::Running => self.accept(from),
-            Notice::Members(message) => {
-                if self.links.get(&from) != Some(&Link::Member) {
-                    self.accept(from);
-                }
-                self.members.handle_message(from, message);
-            }
-            // The peer would take this node's events for the cluster's. It asks again.
-            Notice::AskEvents if self.syncing.is_some() && self.members.may_know_of_data() => {}
-            Notice::AskEvents => outbox.send(from, &Notice::Events(self.local.events())),
-            Notice::Events(events) => {
-                if let Some(syncing) = &mut self.syncing {
-                    syncing.handle_events(from, events);
-                }
-            }
-            _ => {}
-        }
-        self.flush(outbox);
+    pub(super) fn receive(&mut self, from: NodeId, message: Message, outbox: &Outbox) {
+        self.members
+            .handle_message(from, message, &|| self.local.events());
+        outbox.flush(&mut self.members, true);
     }
 
     /// Announces the node's departure.
     pub(super) fn leave(&mut self, outbox: &Outbox) {
         self.members.leave();
-        self.flush(outbox);
-    }
-
-    /// Starts the membership protocol with a peer that has shown that it takes part.
-    fn accept(&mut self, peer: NodeId) {
-        if let Some(link) = self.links.get_mut(&peer) {
-            *link = Link::Member;
-            self.members.handle_link(peer, Some(Link::Member));
-        }
+        outbox.flush(&mut self.members, false);
     }
 
     /// Publishes the node's address once the transport knows it. A node on `0.0.0.0` learns it from
@@ -224,30 +201,17 @@ impl Gossip {
         }
     }
 
-    /// Brings the links up to date with the transport, and announces this node to new peers.
+    /// Brings the links up to date with the transport.
     fn follow_links(&mut self, host: &Host, outbox: &Outbox) {
         let mut reachable = host.reachable_nodes();
         reachable.retain(|peer| self.local.mismatch(*peer).is_none());
-        let linked = self.links.keys().copied();
-        let closed: Vec<_> = linked.filter(|it| !reachable.contains(it)).collect();
-        for peer in closed {
-            self.links.remove(&peer);
-            self.members.handle_link(peer, None);
+        let linked: Vec<_> = self.members.linked().collect();
+        for &peer in linked.iter().filter(|it| !reachable.contains(it)) {
+            self.members.handle_closed(peer);
             self.tell_protocol(host, peer, false);
-            if let Some(syncing) = &mut self.syncing {
-                syncing.handle_closed(peer);
-            }
         }
-        for peer in reachable {
-            if !self.links.contains_key(&peer) {
-                self.handle_connected(host, peer);
-            }
-        }
-
-        for (&peer, link) in &self.links {
-            if *link == Link::New && self.ticks.is_multiple_of(ANNOUNCE_TICKS) {
-                outbox.send(peer, &Notice::Running);
-            }
+        for peer in reachable.into_iter().filter(|it| !linked.contains(it)) {
+            self.handle_connected(host, peer, outbox);
         }
     }
 
@@ -260,22 +224,16 @@ impl Gossip {
 
     /// Takes another ID, because another process has this node's. A numbered node keeps its number.
     fn rename(&mut self) {
-        if let Some((finder, _)) = &self.seeds {
+        if let Some(asking) = &self.seeds {
             let (old, new) = (self.members.own(), random_id());
             tracing::warn!(
                 old = old.0,
                 new = new.0,
                 "another node has this node's ID; taking a new one"
             );
-            finder.rename(new);
+            asking.seeds.finder.rename(new);
             self.members.rename(new);
             self.given_up = Some(old);
-        }
-    }
-
-    fn flush(&mut self, outbox: &Outbox) {
-        for (to, message) in self.members.take_messages() {
-            outbox.send(to, &Notice::Members(message));
         }
     }
 
@@ -299,9 +257,9 @@ impl Gossip {
 
     fn publish(&mut self, host: &Host) {
         let own = self.members.own();
-        let linked = self.links.keys().copied();
-        let seed = self.latest_seed.filter(|_| self.links.is_empty());
-        if !self.links.is_empty() || self.refusal_has_ended() {
+        let has_link = self.members.linked().next().is_some();
+        let seed = self.latest_seed.filter(|_| !has_link);
+        if has_link || self.refusal_has_ended() {
             self.refusal = None;
         }
         let is_lasting = |refusal: &&Refusal| self.ticks >= refusal.first_tick + REFUSAL_TICKS;
@@ -309,8 +267,12 @@ impl Gossip {
         let standing = Standing {
             refusal: refusal.map(|it| (it.seed.clone(), it.cause.clone())),
             new_id: Some(own).filter(|own| *own != host.node()),
-            learned_peers: linked.filter(|it| !host.peers().contains(it)).collect(),
-            has_synced: self.syncing.is_none(),
+            learned_peers: self
+                .members
+                .linked()
+                .filter(|it| !host.peers().contains(it))
+                .collect(),
+            has_synced: self.members.has_synced(),
             mismatch: seed.and_then(|seed| Some((seed, self.local.mismatch(seed)?))),
         };
         if *self.standing.borrow() != standing {

@@ -1,0 +1,82 @@
+//! When a node asks its seeds who they are: eagerly while it is alone, and rarely afterwards.
+
+use super::{Members, TICK_MS};
+use crate::api::NodeId;
+
+/// The longest pause between two attempts of a node that is alone.
+const LONGEST_PAUSE_MS: u64 = 1_000;
+
+/// A node with company asks every so many seconds, or as many as there are members. Its seeds then
+/// get about one request a second from the whole cluster, so a restarted seed hears of it before it
+/// takes itself for a new one.
+const LEAST_SECONDS: usize = 2;
+
+/// How many addresses of a name a node asks while it is alone. With a single one, nodes that start
+/// together could form several clusters.
+const FIRST_ADDRESSES: usize = 3;
+
+/// The schedule of one name.
+#[derive(Debug, Clone)]
+pub(super) struct Seed {
+    pause_ms: u64,
+    /// When a node that is alone asks next, and when any node does. `None` during a request.
+    due_ms: Option<(u64, u64)>,
+}
+
+/// Tells the driver to ask some random addresses of a name.
+#[derive(Debug, Clone, Copy)]
+pub struct SeedRequest {
+    /// The position of the name among the seeds.
+    pub seed: usize,
+    pub addresses: usize,
+}
+
+impl Members {
+    /// Sets the number of names that the node asks.
+    pub fn set_seeds(&mut self, count: usize) {
+        let seed = Seed {
+            pause_ms: TICK_MS,
+            due_ms: Some((0, 0)),
+        };
+        self.seeds = vec![seed; count];
+    }
+
+    pub fn is_alone(&self) -> bool {
+        self.list.members().nth(1).is_none()
+    }
+
+    /// Returns the requests that are due. The driver must report the [end](Self::handle_seed_end) of
+    /// each.
+    pub fn take_seed_requests(&mut self) -> Vec<SeedRequest> {
+        let is_alone = self.is_alone();
+        let addresses = if is_alone { FIRST_ADDRESSES } else { 1 };
+        let is_due = |(alone_ms, any_ms): &mut (u64, u64)| {
+            self.now_ms >= if is_alone { *alone_ms } else { *any_ms }
+        };
+        let seeds = self.seeds.iter_mut().enumerate();
+        seeds
+            .filter_map(|(seed, it)| it.due_ms.take_if(is_due).and(Some(seed)))
+            .map(|seed| SeedRequest { seed, addresses })
+            .collect()
+    }
+
+    /// Records a node that a seed has named, which may be this node.
+    pub fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
+        self.syncing.latest_sign_ms.get_or_insert(self.now_ms);
+        self.syncing.is_own_seed |= node == self.own;
+        if !self.list.is_alive(node) {
+            self.syncing.latest_sign_ms = Some(self.now_ms);
+            self.contacts.insert(node, (address, self.contact_end_ms()));
+        }
+    }
+
+    /// Records that all addresses of a request have replied or failed.
+    pub fn handle_seed_end(&mut self, seed: usize) {
+        let seconds = (self.list.members().count().max(LEAST_SECONDS) * self.seeds.len()) as u64;
+        let long_ms = 500 * seconds + self.random() % (1_000 * seconds);
+        let seed = &mut self.seeds[seed];
+        let soon_ms = self.now_ms + seed.pause_ms;
+        seed.due_ms = Some((soon_ms, soon_ms + long_ms));
+        seed.pause_ms = LONGEST_PAUSE_MS.min(2 * seed.pause_ms);
+    }
+}
