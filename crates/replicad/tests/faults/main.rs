@@ -61,7 +61,8 @@ use replica::{ClockKind, Config};
 use rounds::play;
 use scenarios::{play_on_processes, play_with};
 use stores::{
-    crowd_is_not_refused_and_hides_no_confirmed_write, empty_node_catches_up_under_writes,
+    crowd_is_not_refused_and_hides_no_confirmed_write,
+    distant_node_refills_at_the_rate_of_its_link, empty_node_catches_up_under_writes,
     gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
     overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
     slow_node_fails_no_request_through_the_others, slow_writer_of_a_busy_key_completes_its_writes,
@@ -118,6 +119,7 @@ const LONG: &[(&str, fn())] = tests![
     overload_completes_work_and_ends_with_its_cause,
     slow_node_fails_no_request_through_the_others,
     empty_node_catches_up_under_writes,
+    distant_node_refills_at_the_rate_of_its_link,
     pipelining_client_outlasts_a_stall,
     crowd_is_not_refused_and_hides_no_confirmed_write,
     slow_writer_of_a_busy_key_completes_its_writes,

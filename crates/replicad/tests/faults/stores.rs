@@ -28,7 +28,9 @@ use std::thread;
 use crate::world::lock;
 use messages::Store;
 
-pub(crate) use catch_up::empty_node_catches_up_under_writes;
+pub(crate) use catch_up::{
+    distant_node_refills_at_the_rate_of_its_link, empty_node_catches_up_under_writes,
+};
 pub(crate) use fairness::{
     crowd_is_not_refused_and_hides_no_confirmed_write,
     slow_writer_of_a_busy_key_completes_its_writes,

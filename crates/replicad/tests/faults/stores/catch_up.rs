@@ -48,6 +48,47 @@ pub(crate) fn empty_node_catches_up_under_writes() {
     run_cases(cases, |store, case| catch_up(store, &case));
 }
 
+/// Once its connections are warm, an empty node that is 150 ms away fills 70 % of its link.
+pub(crate) fn distant_node_refills_at_the_rate_of_its_link() {
+    const MBIT: u32 = 60;
+    const VALUES: usize = 2_000;
+    const BYTES: usize = 64 * KIB;
+    run_cases([(Store::Sibling, ()), (Store::Gossip, ())], |store, ()| {
+        let cluster = Cluster::start(Shape { store, nodes: 3 }, &[]);
+        cluster.kill(EMPTY);
+        cluster.erase_disk(EMPTY);
+        let writes = Writes {
+            prefix: "old",
+            nodes: vec![1, 2],
+            bytes: BYTES,
+        };
+        writes.pipeline(&cluster, 8, |sent| sent < VALUES);
+        until("both peers have the data", || {
+            [1, 2].map(|node| count_keys(&cluster, node)) == [VALUES; 2]
+        });
+        cluster.network.limit(EMPTY, Some(MBIT));
+        cluster.network.move_away(EMPTY, 150);
+        cluster.launch(EMPTY, &current_program());
+        let [first, last] = [1, 4].map(|fifths| {
+            let bytes = (fifths * VALUES * BYTES / 5) as u64;
+            until("more has arrived", || {
+                cluster.network.received_bytes(EMPTY) >= bytes
+            });
+            Instant::now()
+        });
+        let rate = (3 * VALUES * BYTES / 5) as f64 / (last - first).as_secs_f64();
+        let percent = 100.0 * rate / bytes_per_second(MBIT);
+        until("the node has the data", || {
+            count_keys(&cluster, EMPTY) == VALUES
+        });
+        let ratio = cluster.network.received_bytes(EMPTY) as f64 / (VALUES * BYTES) as f64;
+        report(&format!(
+            "{percent:.0} % of the link, {ratio:.2} times the data"
+        ));
+        assert!(percent >= 70.0 && ratio <= 1.5);
+    });
+}
+
 fn catch_up(store: Store, case: &CatchUp) {
     let cluster = Cluster::start(Shape { store, nodes: 3 }, &[]);
     let through_peers = |prefix| Writes {

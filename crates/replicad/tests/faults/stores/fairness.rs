@@ -27,11 +27,15 @@ fn assert_none_failed(what: &str, records: &[Record]) {
     assert!(failed == 0 && !records.is_empty(), "{:#?}", errors(records));
 }
 
-/// Two clients keep writing one key, one of them through a node with a slow disk.
+/// Two clients keep writing one key, one of them through a node that is distant or has a slow disk.
 pub(crate) fn slow_writer_of_a_busy_key_completes_its_writes() {
-    run_cases([10, 100].map(|ms| (Store::Majority, ms)), |store, ms| {
+    let cases = [(10, 0), (100, 0), (1, 80)].map(|times| (Store::Majority, times));
+    run_cases(cases, |store, (ms, round_trip_ms)| {
         let cluster = Cluster::start(Shape { store, nodes: 3 }, &[1, 2, 3]);
         cluster.ask(3, Command::DelayCommits { ms });
+        if round_trip_ms > 0 {
+            cluster.network.move_away(3, round_trip_ms);
+        }
         let write = |node, goes_on: GoesOn<'_>| {
             let calls =
                 std::iter::from_fn(|| goes_on().then(|| call(&cluster, node, "key", SMALL_PUT)));

@@ -1,10 +1,13 @@
 //! A bridge with one network namespace for each node. Several such networks can exist at once.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use super::shape::bytes_per_second;
 use crate::cluster::ip;
-use crate::world::{output, run};
+use crate::world::{lock, output, run};
 
 /// A link queues 100 ms of traffic, and at least this many bytes.
 const MIN_QUEUE_BYTES: f64 = 65_536.0;
@@ -12,6 +15,8 @@ const MIN_QUEUE_BYTES: f64 = 65_536.0;
 pub(super) struct Network {
     bridge: String,
     nodes: u32,
+    /// The name and the process of each line that delays a node's frames.
+    lines: Mutex<Vec<(String, Child)>>,
 }
 
 impl Network {
@@ -19,7 +24,11 @@ impl Network {
         static NETWORKS: AtomicU32 = AtomicU32::new(0);
         let bridge = format!("s{}", NETWORKS.fetch_add(1, Relaxed));
         run(&format!("ip link add {bridge} up type bridge"));
-        let network = Self { bridge, nodes };
+        let network = Self {
+            bridge,
+            nodes,
+            lines: Mutex::default(),
+        };
         for node in 1..=nodes {
             let name = network.name(node);
             run(&format!("ip netns add {name}"));
@@ -68,6 +77,27 @@ impl Network {
         ));
     }
 
+    /// Adds `round_trip_ms` between a node and all others, for good.
+    pub(super) fn move_away(&self, node: u32, round_trip_ms: u64) {
+        let port = self.name(node);
+        let [near, far, site] = ["near", "far", "site"].map(|part| format!("{port}{part}"));
+        let mut line = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/delay"))
+            .args([&near, &far, &(round_trip_ms / 2).to_string()])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("Python is installed");
+        let mut said = BufReader::new(line.stdout.take().expect("a pipe")).lines();
+        assert!(said.next().is_some(), "cannot create a TAP device");
+        run(&format!("ip link add {site} up type bridge"));
+        for (device, master) in [(&near, &self.bridge), (&far, &site), (&port, &site)] {
+            run(&format!(
+                "ip link set {device} up txqueuelen 10000 master {master}"
+            ));
+        }
+        lock(&self.lines).push((site, line));
+    }
+
     pub(super) fn limit_all(&self, mbit: Option<u32>) {
         for node in 1..=self.nodes {
             self.limit(node, mbit);
@@ -110,6 +140,11 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
+        for (site, mut line) in lock(&self.lines).drain(..) {
+            // Waiting closes the standard input.
+            let _ended = line.wait();
+            let _gone = output(&format!("ip link del {site}"));
+        }
         for node in 1..=self.nodes {
             let _gone = output(&format!("ip netns del {}", self.name(node)));
         }

@@ -109,24 +109,27 @@ fn idle_bytes_per_second(cluster: &Cluster) -> f64 {
 pub(crate) fn slow_node_fails_no_request_through_the_others() {
     const SLOW: u32 = 5;
     let kinds = [Slowness::Disk, Slowness::Link, Slowness::Pause];
-    let cases = WAITING_STORES.map(|store| kinds.map(|slowness| (store, slowness)));
-    run_cases(cases.into_iter().flatten(), |store, slowness| {
+    let cases = WAITING_STORES.map(|store| kinds.map(|slowness| (store, (slowness, 4, 16, 40.0))));
+    // A replica that stays slow must not seem to have recovered.
+    let long = (Store::Causal, (Slowness::Link, 12, 8, 200.0));
+    let cases = cases.into_iter().flatten().chain([long]);
+    run_cases(cases, |store, (slowness, timeouts, kib, rate)| {
         let adjustable = (slowness == Slowness::Disk).then_some(SLOW);
         let cluster = Cluster::start(Shape { store, nodes: 5 }, adjustable.as_slice());
-        // The slow node's share is three to five times what a slow link carries.
+        // The slow node's share is at least three times what a slow link carries.
         let writes = Writes {
             prefix: "key",
             nodes: (1..SLOW).collect(),
-            bytes: 16 * KIB,
+            bytes: kib * KIB,
         };
-        let write = |goes_on: &(dyn Fn() -> bool + Sync)| writes.at_rate(&cluster, 40.0, goes_on);
+        let write = |goes_on: &(dyn Fn() -> bool + Sync)| writes.at_rate(&cluster, rate, goes_on);
         let (pending, judged) = beside(write, || {
             sleep(Duration::from_secs(1));
             slowness.during(&cluster, SLOW, None, || {
                 let start = Instant::now();
                 // The node stays slow until the last of the judged writes has timed out.
-                sleep(4 * TIMEOUT);
-                start + TIMEOUT..start + 3 * TIMEOUT
+                sleep(timeouts * TIMEOUT);
+                start + TIMEOUT..start + (timeouts - 1) * TIMEOUT
             })
         });
         let records = cluster.collect(pending).into_iter();

@@ -53,6 +53,8 @@ struct Round {
     mbit: Option<u32>,
     value_bytes: usize,
     episodes: Vec<Episode>,
+    /// A distant node, and its round trip in milliseconds.
+    distant: Option<(u32, u64)>,
 }
 
 /// The seed of a round, which prints as the command that replays it.
@@ -123,11 +125,14 @@ impl Round {
                 _ => rng.random_range(1_000..6_000),
             },
         };
+        let episodes = targets.into_iter().map(episode).collect();
+        let distant = (rng.random_range(1..=nodes), rng.random_range(20..=150));
         Self {
             shape,
             mbit,
             value_bytes,
-            episodes: targets.into_iter().map(episode).collect(),
+            episodes,
+            distant: rng.random_bool(0.4).then_some(distant),
         }
     }
 
@@ -143,6 +148,9 @@ impl Round {
             self.preload(&cluster);
         }
         cluster.network.limit_all(self.mbit);
+        if let Some((node, round_trip_ms)) = self.distant {
+            cluster.network.move_away(node, round_trip_ms);
+        }
 
         let settled = Instant::now();
         let steady = (self.capacity(self.value_bytes) / 6.0).min(10.0);
@@ -251,6 +259,9 @@ impl fmt::Display for Round {
             "{} nodes, {mbit:?} Mbit/s, {value_bytes} B",
             self.shape.nodes
         )?;
+        if let Some((node, round_trip_ms)) = self.distant {
+            write!(f, ", node {node} is {round_trip_ms} ms away")?;
+        }
         for Episode {
             fault,
             node,
