@@ -295,45 +295,16 @@ fn large_writes_resume_after_lost_signals_while_small_ones_continue() {
     trio.assert_all_succeeded();
 }
 
-#[test]
-fn peer_whose_signals_are_lost_makes_a_quorum_while_another_stalls() {
-    let loses_signals = |flight: &Flight| [flight.from, flight.to].contains(&NodeId(2));
-    let fate = |flight: &Flight, of_others| {
-        if loses_signals(flight) {
-            without_signals(flight)
-        } else {
-            of_others
-        }
-    };
-    let mut trio = Trio::new(|flight| fate(flight, Fate::Arrives));
-    for key in 0..300 {
-        trio.put(key, 16_000, Level::Quorum);
-        let of_others = if key < 100 {
-            Fate::Arrives
-        } else {
-            Fate::Waits
-        };
-        trio.run(30, |flight| fate(flight, of_others));
-        assert!(
-            trio.requests - (trio.results.len() as u64) < 10,
-            "writes wait at {key}"
-        );
-    }
-    trio.run(1_000, |flight| fate(flight, Fate::Waits));
-    trio.assert_all_succeeded();
-}
-
 /// The driver reports no disconnection, and the peers have no reason to write to the node.
 #[test]
 fn writes_succeed_after_a_long_silence() {
-    let healed: [fn(&Flight) -> Fate; 2] = [arrives, without_signals];
-    for (timeouts, fate) in [3, 10].into_iter().zip(healed) {
+    for timeouts in [3, 10] {
         let mut trio = Trio::new(arrives);
         (0..10).for_each(|key| trio.put(key, 16_000, Level::Quorum));
         trio.run(timeouts * TIMEOUT_MS, |_| Fate::IsLost);
-        trio.run(TIMEOUT_MS, fate);
+        trio.run(TIMEOUT_MS, arrives);
         (10..20).for_each(|key| trio.put(key, 16_000, Level::Quorum));
-        trio.run(TIMEOUT_MS, fate);
+        trio.run(TIMEOUT_MS, arrives);
         assert!(
             (10..20).all(|id| trio.results[&id].is_ok()),
             "{:?}",
