@@ -75,9 +75,10 @@ pub enum Message {
         wants_reply: bool,
     },
     Records(Vec<(NodeId, Record)>),
-    /// Shows that the sender has loaded its data and takes part. The reply repeats the sender's time.
+    /// Shows that the sender has loaded its data and takes part.
     Ping(Option<u64>),
-    Pong(Option<u64>),
+    /// Repeats the time in a `Ping`, and adds the longest round trip of the sender's links.
+    Pong(Option<u64>, u64),
     /// Asks which events the receiver has for all keys.
     AskEvents,
     Events(CausalContext),
@@ -113,6 +114,8 @@ pub struct Members {
     /// The round trip to the most distant recent peer.
     round_trip_ms: u64,
     seeds: Vec<Seed>,
+    /// When the latest request to a seed began.
+    asked_seed_ms: Option<u64>,
     syncing: Syncing,
     rivalries: u32,
     random: u64,
@@ -158,6 +161,7 @@ impl Members {
             linked_for: None,
             round_trip_ms: 0,
             seeds: Vec::new(),
+            asked_seed_ms: None,
             syncing: Syncing::default(),
             rivalries: 0,
             random,
@@ -226,9 +230,8 @@ impl Members {
                 }
             }
             Message::Records(records) => self.merge_all(from, records),
-            Message::Ping(sent_ms) => self.messages.push((from, Message::Pong(sent_ms))),
-            Message::Pong(Some(sent_ms)) => self.note_round_trip(from, sent_ms),
-            Message::Pong(None) => {}
+            Message::Ping(sent_ms) => self.pong(from, sent_ms),
+            Message::Pong(sent_ms, longest_ms) => self.note_pong(from, sent_ms, longest_ms),
             Message::AskEvents => self.tell_events(from, events),
             Message::Events(theirs) => self.note_events(from, theirs),
         }
@@ -245,9 +248,15 @@ impl Members {
         if !self.has_synced() {
             self.advance_syncing(events);
         }
-        let is_loading = |id: &NodeId| self.links.get(id) == Some(&Link::New);
+        // A near seed stays until a distant member is linked, or the node would be cut off meanwhile.
+        let is_in_rings = (self.linked_members()).any(|peer| self.watched.contains_key(&peer));
+        let is_needed = |id: &NodeId| {
+            self.links
+                .get(id)
+                .is_some_and(|it| *it == Link::New || !is_in_rings)
+        };
         self.contacts
-            .retain(|id, (_, until_ms)| now_ms < *until_ms || is_loading(id));
+            .retain(|id, (_, until_ms)| now_ms < *until_ms || is_needed(id));
         self.suspect_silent();
         if take_due(&mut self.due.relink_ms, RELINK_MS, now_ms) {
             self.relink();

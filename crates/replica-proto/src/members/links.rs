@@ -9,6 +9,9 @@ const CONTACT_MS: u64 = 3_000;
 /// The round trips in which a link opens: those of TCP, TLS and our handshake, in each direction.
 const OPENING_ROUND_TRIPS: u64 = 8;
 
+/// A longer round trip comes from a pause, and is no distance.
+const LONGEST_ROUND_TRIP_MS: u64 = 2_000;
+
 /// What is known about the other end of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Link {
@@ -27,6 +30,7 @@ impl Members {
     /// Records that a link has opened, and starts afresh with its peer, which may have restarted.
     pub fn handle_opened(&mut self, peer: NodeId) {
         self.links.insert(peer, Link::New);
+        self.syncing.targets.remove(&peer);
         self.syncing.latest_sign_ms.get_or_insert(self.now_ms);
         self.extend_contact(peer);
         self.messages.push((peer, Message::Ping(None)));
@@ -49,13 +53,36 @@ impl Members {
         }
     }
 
-    pub(super) fn note_round_trip(&mut self, peer: NodeId, sent_ms: u64) {
-        if let Some(Link::Member { round_trip_ms }) = self.links.get_mut(&peer) {
-            // A tick between the two readings of the clock is no distance.
-            let ms = self.now_ms.saturating_sub(sent_ms).saturating_sub(TICK_MS);
-            *round_trip_ms = Some(round_trip_ms.map_or(ms, |shortest| shortest.min(ms)));
-            self.extend_contact(peer);
+    pub(super) fn pong(&mut self, to: NodeId, sent_ms: Option<u64>) {
+        let longest_ms = self.measured_round_trips().fold(0, u64::max);
+        self.messages.push((to, Message::Pong(sent_ms, longest_ms)));
+    }
+
+    pub(super) fn note_pong(&mut self, peer: NodeId, sent_ms: Option<u64>, longest_ms: u64) {
+        // This node may be about to dial the peer's distant members.
+        self.round_trip_ms = self
+            .round_trip_ms
+            .max(longest_ms.min(LONGEST_ROUND_TRIP_MS));
+        if let Some(sent_ms) = sent_ms
+            && let Some(Link::Member { round_trip_ms }) = self.links.get_mut(&peer)
+        {
+            let ms = sample_ms(self.now_ms.saturating_sub(sent_ms), 1);
+            let earlier_ms = round_trip_ms.replace(round_trip_ms.map_or(ms, |it| it.min(ms)));
+            if earlier_ms.is_none() {
+                self.extend_contact(peer);
+            }
+            if earlier_ms.is_none() && ms > self.round_trip_ms + TICK_MS {
+                let peers: Vec<_> = self.linked_members().collect();
+                peers.into_iter().for_each(|peer| self.pong(peer, None));
+            }
         }
+    }
+
+    /// Takes the reply of a seed for a first measurement. It has needed one direction of a link.
+    pub(super) fn note_seed_reply(&mut self) {
+        let elapsed_ms = self.asked_seed_ms.map_or(0, |ms| self.now_ms - ms);
+        let ms = sample_ms(elapsed_ms, OPENING_ROUND_TRIPS / 2);
+        self.round_trip_ms = self.round_trip_ms.max(ms);
     }
 
     /// Pings the peers that have yet to reply, and those that seem distant if `is_thorough`.
@@ -112,4 +139,9 @@ impl Members {
             *until_ms = end_ms;
         }
     }
+}
+
+/// Returns the time of one of several round trips. A tick between two readings of the clock is none.
+fn sample_ms(elapsed_ms: u64, round_trips: u64) -> u64 {
+    (elapsed_ms.saturating_sub(TICK_MS) / round_trips).min(LONGEST_ROUND_TRIP_MS)
 }

@@ -56,6 +56,7 @@ impl Members {
         let seeds = self.seeds.iter_mut().enumerate();
         seeds
             .filter_map(|(seed, it)| it.due_ms.take_if(is_due).and(Some(seed)))
+            .inspect(|_| self.asked_seed_ms = Some(self.now_ms))
             .map(|seed| SeedRequest { seed, addresses })
             .collect()
     }
@@ -65,6 +66,7 @@ impl Members {
         self.syncing.latest_sign_ms.get_or_insert(self.now_ms);
         self.syncing.is_own_seed |= node == self.own;
         if !self.list.is_alive(node) {
+            self.note_seed_reply();
             self.syncing.latest_sign_ms = Some(self.now_ms);
             self.contacts.insert(node, (address, self.contact_end_ms()));
         }

@@ -113,6 +113,9 @@ fn distant_members_are_not_reported_down() {
                 world.processes[paused].paused_until_ms = world.now_ms + 3_000;
                 world.run(30_000);
             }
+            world.run(30_000);
+            let degrees = world.degrees();
+            assert!(degrees.iter().all(|links| *links <= 8), "{degrees:?}");
             world.processes[1].is_running = false;
             world.settle("a crash", 15_000 + 20 * round_trip_ms);
         }

@@ -287,7 +287,15 @@ impl World {
         pairs.retain(|&(one, other), pair| {
             // The transport refuses a node with its own ID.
             let works = self.can_link(one, other) && self.id(one) != self.id(other);
-            let should_be_up = pair.diallers > 0 && works;
+            // It also refuses a second process with the ID of a connected one.
+            let is_taken = [(one, other), (other, one)].iter().any(|(at, peer)| {
+                !pair.is_up
+                    && self.processes[*at]
+                        .members
+                        .links
+                        .contains_key(&self.id(*peer))
+            });
+            let should_be_up = pair.diallers > 0 && works && !is_taken;
             pair.wrong_ms = if should_be_up == pair.is_up {
                 0
             } else {
