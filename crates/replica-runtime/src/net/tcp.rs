@@ -3,7 +3,7 @@
 //! The replication protocol tolerates lost, duplicated and reordered messages, so this transport
 //! guarantees little and never blocks the sender. It writes a message once to an established
 //! connection, or drops and counts it. It guarantees that a message arrives whole or not at all,
-//! that it comes from the stated sender, and that messages on one lane arrive in order.
+//! that it comes from the stated sender, and that the data on one lane arrives in order.
 //!
 //! # Connections
 //!
@@ -16,7 +16,7 @@
 //! the small lane, and all others use the large lane, so a 1 MiB value never delays a small
 //! message. The tasks of the large lane yield to other tasks after each read or write. Messages on
 //! different lanes can overtake each other. A peer is *reachable* while all four connections are
-//! up: the two lanes that this node dialled carry its messages, and the two that the peer dialled
+//! up or [rest](#large-clusters): the two lanes that this node dialled carry its messages, and the two that the peer dialled
 //! carry the replies.
 //!
 //! # Frames
@@ -40,7 +40,8 @@
 //! Such a node also lets a lane *rest* that has had no data for eight times
 //! [`TransportTimeouts::dead`]. The lane closes its connection, counts as up, and connects again for
 //! its next frame. Only the small lane of the lower ID never rests. A peer thus takes four file
-//! descriptors while data flows, and one otherwise.
+//! descriptors while data flows, and one otherwise. A gossip node rests only its large lanes, in a
+//! cluster of any size.
 //!
 //! # Handshake
 //!

@@ -188,16 +188,22 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
 
     fn follows_large_messages(&self) -> bool {
         match self {
-            Self::Space(KeyspaceMessage::Strings(message)) => message.follows_large_messages(),
-            Self::Space(KeyspaceMessage::Records(message)) => message.follows_large_messages(),
+            Self::Space(message) | Self::Named(_, message) => match message {
+                KeyspaceMessage::Strings(it) | KeyspaceMessage::Probed(it) => {
+                    it.follows_large_messages()
+                }
+                KeyspaceMessage::Records(it) => it.follows_large_messages(),
+            },
             _ => false,
         }
     }
 
     fn is_control(&self) -> bool {
         match self {
-            Self::Space(KeyspaceMessage::Strings(message)) => message.is_control(),
-            Self::Space(KeyspaceMessage::Records(message)) => message.is_control(),
+            Self::Space(message) | Self::Named(_, message) => match message {
+                KeyspaceMessage::Strings(it) | KeyspaceMessage::Probed(it) => it.is_control(),
+                KeyspaceMessage::Records(it) => it.is_control(),
+            },
             _ => false,
         }
     }

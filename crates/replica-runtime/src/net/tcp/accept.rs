@@ -5,7 +5,6 @@ use replica::NodeId;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -125,7 +124,8 @@ pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
         });
     }
     drop(listener);
-    connections.shutdown().await;
+    drop(handshakes);
+    while connections.join_next().await.is_some() {}
 }
 
 /// Connections that have not finished their handshake, the oldest first. Dropping a sender closes
@@ -336,9 +336,11 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
     let mut cluster = shared.cluster.subscribe();
     let theirs = incoming.cluster;
     let mut identity = incoming.identity.take();
+    let mut stop = shared.stopped.clone();
     loop {
         tokio::select! {
             biased;
+            () = stopped(&mut stop) => break,
             _ = &mut replaced => return LinkError::Replaced,
             Ok(_) = node.wait_for(|node| *node != accepted_as) => return LinkError::Renamed,
             another = cluster.wait_for(|ours| handshake::same_cluster(*ours, theirs).is_err()) => {
@@ -353,6 +355,11 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
             },
         }
     }
+    let finish = incoming
+        .control
+        .finish(&mut incoming.stream, &incoming.lane.peer.counters);
+    let finished = unless_dead(shared.options.timeouts.dead, finish).await;
+    finished.err().unwrap_or(LinkError::Closed)
 }
 
 impl Incoming {
@@ -362,16 +369,19 @@ impl Incoming {
         let shared = &self.lane.shared;
         let from = self.lane.from;
         let (_, dead) = shared.options.timeouts.of_lane(self.lane.lane);
-        let mut silence = pin!(time::sleep(self.max_silence));
+        let deadline = time::sleep(self.max_silence).deadline();
         let bytes = loop {
+            let read = time::timeout_at(deadline, self.stream.read_buf(self.receiving.room()));
+            // Neither direction may starve the other, so the order is random.
             tokio::select! {
-                biased;
-                true = self.control.filled() => {
+                read = read => break read.map_err(|_| LinkError::Dead(self.max_silence))??,
+                is_open = self.control.filled() => {
+                    if !is_open {
+                        return Err(LinkError::Replaced);
+                    }
                     let write = self.control.write(&mut self.stream, &self.lane.peer.counters);
                     unless_dead(dead, write).await?;
                 }
-                read = self.stream.read_buf(self.receiving.room()) => break read?,
-                () = &mut silence => return Err(LinkError::Dead(self.max_silence)),
             }
         };
         if bytes == 0 {

@@ -29,7 +29,7 @@ pub(super) struct WayBack(Mutex<Option<mpsc::Sender<Frame>>>);
 
 /// The control frames that one accepted connection has yet to write.
 pub(super) struct Outgoing {
-    queue: mpsc::Receiver<Frame>,
+    queue: Option<mpsc::Receiver<Frame>>,
     frames: Vec<Frame>,
 }
 
@@ -40,11 +40,17 @@ impl WayBack {
     /// Lets a new connection of `lane` take over. The large lane gets no frames.
     pub(super) fn open(&self, lane: Lane) -> Outgoing {
         let (sender, queue) = mpsc::channel(MOST_FRAMES);
-        if lane == Lane::Small {
+        let queue = (lane == Lane::Small).then(|| {
             *lock(&self.0) = Some(sender);
-        }
+            queue
+        });
         let frames = Vec::new();
         Outgoing { queue, frames }
+    }
+
+    /// Ends the peer's small lane.
+    pub(super) fn close(&self) {
+        *lock(&self.0) = None;
     }
 
     /// Queues a control frame, or returns it if it must go with the data.
@@ -60,9 +66,32 @@ impl WayBack {
 }
 
 impl Outgoing {
-    /// Waits for frames, and returns `false` if none can come. Cancelling it loses nothing.
+    /// Waits for frames, and returns `false` if the connection must end. Cancelling it loses nothing.
     pub(super) async fn filled(&mut self) -> bool {
-        self.queue.recv_many(&mut self.frames, MOST_FRAMES).await > 0
+        match &mut self.queue {
+            Some(queue) => queue.recv_many(&mut self.frames, MOST_FRAMES).await > 0,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Writes the remaining frames, and waits for the peer to close the connection. Closing it with
+    /// unread bytes would reset it, and lose those frames.
+    pub(super) async fn finish(
+        &mut self,
+        stream: &mut Stream,
+        counters: &PeerCounters,
+    ) -> io::Result<()> {
+        let Some(queue) = &mut self.queue else {
+            return Ok(());
+        };
+        queue.close();
+        while self.filled().await {
+            self.write(stream, counters).await?;
+        }
+        stream.shutdown().await?;
+        tokio::io::copy(stream, &mut tokio::io::sink())
+            .await
+            .map(drop)
     }
 
     pub(super) async fn write(
@@ -98,7 +127,7 @@ impl Replies {
         }
     }
 
-    /// Passes the complete control frames on. Returns whether a heartbeat reply was among the frames.
+    /// Passes the complete control frames on. Returns whether any frame was complete.
     pub(super) fn deliver(
         &mut self,
         from: NodeId,
@@ -110,9 +139,8 @@ impl Replies {
         };
         let mut has_reply = false;
         while let Some(frame) = self.0.next().map_err(malformed)? {
-            if frame.is_empty() {
-                has_reply = true;
-            } else {
+            has_reply = true;
+            if !frame.is_empty() {
                 counters.frames_received.fetch_add(1, Relaxed);
                 counters
                     .bytes_received

@@ -3,7 +3,8 @@
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::{Buf as _, BytesMut};
 use replica::NodeId;
-use std::future::poll_fn;
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -44,10 +45,10 @@ const QUIET_TIMEOUTS: u32 = 8;
 enum End {
     /// The transport is stopping, and all queued frames have been written.
     Stopped,
-    /// A field of the [`Hello`] has changed since the handshake.
-    HelloChanged,
+    /// The peer needs a new [`Hello`], whose fields may have changed.
+    HelloChanged(Replies),
     /// The lane has had no data for long. It counts as up, and connects again when it is needed.
-    Resting(watch::Receiver<()>),
+    Resting,
 }
 
 /// One lane to one peer.
@@ -94,37 +95,55 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
     let mut before = None;
     let mut is_up = false;
     while !dialler.peer.is_retired() {
+        let has_rested = is_up && before.is_none();
+        let has_frames = !dialler.peer.queue(lane).is_empty();
+        let mut roused = dialler.peer.rouse.subscribe();
+        let ends = (Arc::clone(&dialler.shared), Arc::clone(&dialler.peer));
         let connected = tokio::select! {
             biased;
-            () = stopped(&mut stop) => break,
+            () = stopped(&mut stop), if !has_frames => break,
+            never = keep_reading(before.take(), to, ends) => match never {},
             connected = dialler.connect_when_wanted(!is_up) => connected,
         };
-        drop(before.take());
+        if has_rested && lane == Lane::Small && connected.is_err() {
+            // The peer would go on taking this lane for one that rests.
+            dialler.peer.way_back.close();
+        }
         let ended = match connected {
             Ok(mut stream) => {
                 let since = Instant::now();
                 dialler.is_up();
-                let ended = dialler.drive(&mut stream, &mut stop).await;
+                let mut identity = dialler.identity.take();
+                let ended = tokio::select! {
+                    biased;
+                    cause = Identity::rejected(&mut identity) => Err(LinkError::Tls(cause)),
+                    ended = dialler.drive(&mut stream, &mut stop, &roused) => ended,
+                };
                 if since.elapsed() > times.reconnect_max {
                     delays = backoff.build();
                 }
-                // Keep the old connection until a new one replaces it, so that the peer sees no
-                // outage.
-                before = matches!(ended, Ok(End::HelloChanged)).then_some(stream);
-                ended
+                ended.map(|end| (end, stream))
             }
             Err(error) => Err(error),
         };
         is_up = ended.is_ok();
         match ended {
-            Ok(End::Stopped) => break,
-            Ok(End::HelloChanged) => continue,
-            Ok(End::Resting(mut roused)) => tokio::select! {
-                biased;
-                () = stopped(&mut stop) => break,
-                () = dialler.peer.queue(lane).used() => continue,
-                _ = roused.changed() => continue,
-            },
+            Ok((End::Stopped, _)) => break,
+            Ok((End::HelloChanged(replies), stream)) => {
+                before = Some((stream, replies));
+                continue;
+            }
+            Ok((End::Resting, stream)) => {
+                drop(stream);
+                tokio::select! {
+                    biased;
+                    // The failure detector must watch a peer that does not accept the connection.
+                    () = dialler.peer.queue(lane).used() => dialler.set_busy(),
+                    () = stopped(&mut stop) => break,
+                    _ = roused.changed() => {}
+                }
+                continue;
+            }
             Err(error) => dialler.is_down(&error),
         }
         let wait = async {
@@ -141,6 +160,21 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
             () = wait => {}
         }
     }
+}
+
+/// Keeps a lane's old connection until a new one replaces it, so that the peer sees no outage.
+async fn keep_reading(
+    mut old: Option<(Stream, Replies)>,
+    to: NodeId,
+    (shared, peer): (Arc<Shared>, Arc<Peer>),
+) -> Infallible {
+    while let Some((stream, replies)) = &mut old
+        && replies.read(stream).await.is_ok()
+        && replies
+            .deliver(to, &*shared.handler, &peer.counters)
+            .is_ok()
+    {}
+    pending().await
 }
 
 impl Dialler {
@@ -166,15 +200,29 @@ impl Dialler {
         peer.lane_is_up(self.lane, changed);
     }
 
+    fn set_busy(&self) {
+        let changed = |is_idle| self.shared.handler.idle(self.to, is_idle);
+        self.peer.set_idle(self.lane, false, changed);
+    }
+
+    fn may_rest(&self) -> bool {
+        let (idle_delay_ms, _) = self.requested;
+        (self.shared).may_rest(self.lane, (self.shared.node(), self.to), idle_delay_ms)
+    }
+
     fn is_down(&self, error: &LinkError) {
         let Self { to, lane, .. } = *self;
         let peer = &self.peer;
         peer.counters.lane(lane).failures.fetch_add(1, Relaxed);
         let changed = |reachable| self.shared.tell_reachable(to, reachable);
-        let is_new = peer.lane_is_down(lane, error.to_string(), changed);
+        let is_new = peer.lane_is_down(
+            (lane, lane == Lane::Small && !self.may_rest()),
+            error.to_string(),
+            changed,
+        );
         if self.shared.is_gossip {
             // The handler must not remember the peer, which may never come back.
-            peer.set_idle(lane, false, |is_idle| self.shared.handler.idle(to, is_idle));
+            self.set_busy();
         }
         // A gossip node reports a member that it has learned only once that is down.
         let is_learned = self.shared.is_gossip && !self.shared.peers.configured.contains_key(&to);
@@ -303,6 +351,7 @@ impl Dialler {
         &mut self,
         stream: &mut Stream,
         stop: &mut watch::Receiver<bool>,
+        roused: &watch::Receiver<()>,
     ) -> Result<End, LinkError> {
         let shared = Arc::clone(&self.shared);
         let peer = &*Arc::clone(&self.peer);
@@ -341,9 +390,8 @@ impl Dialler {
                     writer.close(stream).await?;
                     return Ok(End::Stopped);
                 }
-                cause = Identity::rejected(&mut self.identity) => return Err(LinkError::Tls(cause)),
                 _ = self.node.changed() => return Err(LinkError::Renamed),
-                _ = self.cluster.changed() => return Ok(End::HelloChanged),
+                _ = self.cluster.changed() => return Ok(End::HelloChanged(writer.replies)),
                 () = &mut timer => {
                     if writer.heartbeats.is_dead(Instant::now()) {
                         return Err(LinkError::Dead(writer.heartbeats.dead));
@@ -352,16 +400,18 @@ impl Dialler {
                         return Err(LinkError::Unlisted);
                     }
                     if self.request() != self.requested {
-                        return Ok(End::HelloChanged);
+                        return Ok(End::HelloChanged(writer.replies));
                     }
-                    let may_rest = shared.may_rest(self.lane, (shared.node(), self.to), idle_delay_ms);
                     let is_quiet = writer.heartbeats.is_postponing()
                         && used.elapsed() / QUIET_TIMEOUTS >= timeouts.dead;
-                    if may_rest && is_quiet {
-                        let roused = peer.rouse.subscribe();
+                    if is_quiet && self.may_rest() && peer.is_reachable() {
+                        // The peer no longer knows that this connection may rest.
+                        if roused.has_changed().unwrap_or(true) {
+                            return Ok(End::HelloChanged(writer.replies));
+                        }
                         let closed = time::timeout(timeouts.dead, writer.close(stream)).await;
                         closed.unwrap_or(Err(LinkError::Dead(timeouts.dead)))?;
-                        return Ok(End::Resting(roused));
+                        return Ok(End::Resting);
                     }
                     writer.write_batch(stream).await?;
                     timer.as_mut().reset(writer.heartbeats.due());

@@ -50,7 +50,12 @@ struct Link {
     /// ends.
     incoming: [usize; 2],
     /// Whether each incoming lane may rest, so that its end says nothing about the peer.
+    ///
+    /// That holds until a small lane that stays breaks. The peer then sees that lane end or come anew, and
+    /// connects the lanes that rest.
     may_rest: [bool; 2],
+    /// Whether the peer has ever connected a small lane that stays.
+    has_stayed: bool,
     /// The number of connections that the peer has opened for its own sake, and not only in return.
     wanted: usize,
     /// Whether the peer has left the table. A new entry may then have the same ID.
@@ -149,8 +154,6 @@ impl Peer {
         if is(greetings.latest) {
             return None;
         }
-        // A new process takes this node for unreachable until both lanes have come.
-        self.rouse.send_replace(());
         let other = greetings.latest.replace((process, address));
         let comes_back = is(std::mem::replace(&mut greetings.earlier, other));
         let was_told = (greetings.told).is_some_and(|told| told.elapsed() < TWINS_INTERVAL);
@@ -186,21 +189,25 @@ impl Peer {
         self.change(set, changed);
     }
 
-    /// Records that an outgoing lane is down. Calls `changed` if the peer has become unreachable.
-    /// Returns whether the error differs from the previous one.
+    /// Records that an outgoing lane is down, which may be one that `stays` while others rest. Calls
+    /// `changed` if the peer has become unreachable. Returns whether the error differs from the previous one.
     pub(super) fn lane_is_down(
         &self,
-        lane: Lane,
+        (lane, stays): (Lane, bool),
         trouble: String,
         changed: impl FnOnce(bool),
     ) -> bool {
         let set = |link: &mut Link| {
-            link.up[lane as usize] = false;
+            if std::mem::take(&mut link.up[lane as usize]) {
+                self.rouse.send_replace(());
+                if stays {
+                    link.may_rest = [false; 2];
+                }
+            }
             link.trouble.replace(trouble.clone()) != Some(trouble)
         };
         let is_new = self.change(set, changed);
         self.queue(lane).close(self.counters.lane(lane));
-        self.rouse.send_replace(());
         is_new
     }
 
@@ -226,6 +233,9 @@ impl Peer {
         let add = |link: &mut Link| {
             link.incoming[lane as usize] += 1;
             link.may_rest[lane as usize] = may_rest;
+            if lane == Lane::Small && !may_rest && std::mem::replace(&mut link.has_stayed, true) {
+                self.rouse.send_replace(());
+            }
             link.wanted += usize::from(is_wanted);
         };
         self.change(add, changed);
@@ -237,11 +247,12 @@ impl Peer {
         let remove = |link: &mut Link| {
             link.incoming[lane as usize] -= 1;
             link.wanted -= usize::from(was_wanted);
+            if lane == Lane::Small && link.incoming[0] == 0 && !link.may_rest[0] {
+                link.may_rest = [false; 2];
+                self.rouse.send_replace(());
+            }
         };
-        self.change(remove, |is_reachable| {
-            self.rouse.send_replace(());
-            changed(is_reachable);
-        });
+        self.change(remove, changed);
     }
 
     /// Applies `change`, and calls `changed` if the reachability has changed. The call happens

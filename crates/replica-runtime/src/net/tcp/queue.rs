@@ -88,9 +88,13 @@ impl Queue {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.state).waiting.is_empty()
+    }
+
     /// Completes when the queue has frames.
     pub(super) async fn used(&self) {
-        while lock(&self.state).waiting.is_empty() {
+        while self.is_empty() {
             self.filled().await;
         }
     }

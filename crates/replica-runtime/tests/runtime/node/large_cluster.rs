@@ -170,7 +170,7 @@ fn tcp_counter(name: &str) -> u64 {
 /// Returns the packets that an idle node sends per second, including TCP's acknowledgements.
 fn idle_packets(nodes: &[Process]) -> u64 {
     // Unused lanes close within this time.
-    thread::sleep(Duration::from_secs(20));
+    thread::sleep(Duration::from_secs(40));
     let packets_before = tcp_counter("OutSegs");
     let dialled_before = tcp_counter("ActiveOpens");
     thread::sleep(IDLE_TIME);

@@ -2,6 +2,7 @@
 
 use super::strangers::{greet, hello, is_closed};
 use super::*;
+use crate::net::tcp::addresses::Addresses;
 use crate::net::tcp::handshake::{Answer, Hello, Welcome};
 use crate::net::tcp::stream::{read_frame, write_frame};
 use bytes::BytesMut;
@@ -116,7 +117,7 @@ async fn idle_lane_stays_silent_until_data_reveals_that_the_peer_is_dead() {
 async fn resting_pair() -> ([TcpTransport; 2], [Records; 2]) {
     let (transports, records) = pair_with(|options| {
         options.timeouts.heartbeat = Duration::from_millis(20);
-        options.timeouts.dead = Duration::from_millis(400);
+        options.timeouts.dead = Duration::from_secs(1);
     })
     .await;
     transports.iter().for_each(|it| list(it, 17));
@@ -170,4 +171,32 @@ async fn either_end_of_a_resting_link_notices_that_the_other_stops_and_returns()
         assert_eq!(next(&records[stays].reachable).await, (goer, true));
         assert_eq!(next(&returned.reachable).await, (stayer, true));
     }
+}
+
+#[tokio::test]
+async fn frames_sent_over_a_resting_link_before_a_stop_arrive() {
+    let ([_one, two], records) = resting_pair().await;
+    let mut control = Frame::from(vec![7]);
+    control.is_control = true;
+    two.send(ONE, control);
+    two.send(ONE, vec![1; 10]);
+    two.stop().await;
+    let mut lengths = [
+        next(&records[0].messages).await.1.len(),
+        next(&records[0].messages).await.1.len(),
+    ];
+    lengths.sort_unstable();
+    assert_eq!(lengths, [1, 10]);
+}
+
+#[tokio::test]
+async fn lane_that_cannot_end_its_rest_makes_both_ends_unreachable() {
+    let ([_one, two], records) = resting_pair().await;
+    // This listener accepts no connection, so the handshake times out.
+    let (_silent, addresses) = listeners(1).await;
+    let peer = two.shared.peers.get(ONE).expect("a peer");
+    *peer.addresses() = Addresses::new(Some(addresses[0].1.clone()));
+    two.send(ONE, vec![1]);
+    assert_eq!(next(&records[1].reachable).await, (ONE, false));
+    assert_eq!(next(&records[0].reachable).await, (TWO, false));
 }
