@@ -7,8 +7,7 @@ use crate::protocol::partition::catch_up::MOST_PARTS;
 use crate::protocol::partition::fetch::{Ending, LARGE_BYTES, Progress, Timeout};
 use crate::protocol::{Now, State};
 
-/// The least room that a request takes. Two always fit, so that a link stays busy while a reply is
-/// joined.
+/// The least room that a request takes. The least window holds two.
 const LEAST_REQUEST_BYTES: usize = 2 * LEAST_BYTES;
 
 /// A request takes room for one further chunk for each such part of its round trip. A near source
@@ -75,10 +74,12 @@ impl<P: Policy> Node<P> {
         let share = (limit / MOST_PARTS.min(requests + waiting.len())).max(LEAST_REQUEST_BYTES);
         waiting.sort_unstable();
         for (_, id) in waiting {
+            // A second request keeps the link busy while a reply is joined, or its source is silent.
+            let has_room = requests < 2 || taken < limit && requests < MOST_PARTS;
             // Clients wait for a partition that enters an epoch.
             if let Some(partition) = self.partitions.get_mut(&id)
                 && let Some((_, source)) = partition.fetcher().waiting_bulk()
-                && (taken < limit && requests < MOST_PARTS || partition.state() == State::Entering)
+                && (has_room || partition.state() == State::Entering)
             {
                 // The rate limit of a learner counts single chunks.
                 let further = match partition.state() {
@@ -104,7 +105,7 @@ impl<P: Policy> Node<P> {
                 total_ms,
                 ..
             } => {
-                self.flow.links.note_fetch(total_ms, now_ms);
+                self.flow.links.note_fetch(source, total_ms, now_ms);
                 let progress = Progress::Reply {
                     sent_ms: now_ms.saturating_sub(total_ms),
                     timeout_ms: self.window.timeout.after_progress_ms(&self.config),

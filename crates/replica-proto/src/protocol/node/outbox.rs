@@ -54,6 +54,8 @@ impl<P: Policy> Outbox<P> {
         now_ms: u64,
         outputs: &mut Vec<NodeOutput<P>>,
     ) {
+        // An earlier mark must not follow a later one.
+        send_signals(links, outputs);
         for to in links.touched.clone() {
             Way::new(to, links, outputs, now_ms).release(Traffic::Awaited);
         }
@@ -63,14 +65,15 @@ impl<P: Policy> Outbox<P> {
                 continue;
             };
             // Anti-entropy that overtook a push would fetch the same write again.
-            let compares = message.envelope().is_some_and(|it| is_bulk(&it.1.message));
+            let follows_pushes = matches!(message, NodeMessage::Leaving)
+                || message.envelope().is_some_and(|it| is_bulk(&it.1.message));
             match message.traffic() {
                 Some(Traffic::Awaited) => {
                     let mut way = Way::new(to, links, outputs, now_ms);
                     way.link.pushed_ms = None;
                     way.offer(Traffic::Awaited, traffic::measure::<P>(message));
                 }
-                None if !compares => outputs.push(NodeOutput::Send { to, message }),
+                None if !follows_pushes => outputs.push(NodeOutput::Send { to, message }),
                 _ => self.deferred.push((to, message)),
             }
         }
@@ -90,15 +93,7 @@ impl<P: Policy> Outbox<P> {
             !collected.is_empty()
         });
         links.finish(now_ms);
-        outputs.extend(
-            links
-                .signals
-                .drain(..)
-                .map(|(to, signal)| NodeOutput::Send {
-                    to,
-                    message: NodeMessage::Signal(signal),
-                }),
-        );
+        send_signals(links, outputs);
     }
 
     /// Returns whether messages wait for a peer that has not stalled.
@@ -138,6 +133,13 @@ impl<P: Policy> Outbox<P> {
             }
         }
         self.deferred.shrink_to(super::KEPT_OUTPUTS);
+    }
+}
+
+fn send_signals<P: Policy>(links: &mut Links, outputs: &mut Vec<NodeOutput<P>>) {
+    for (to, signal) in links.signals.drain(..) {
+        let message = NodeMessage::Signal(signal);
+        outputs.push(NodeOutput::Send { to, message });
     }
 }
 

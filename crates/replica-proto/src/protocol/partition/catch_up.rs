@@ -220,7 +220,7 @@ impl<P: Policy> Partition<P> {
             if is_last && let Some(recovery) = self.lifecycle.recovery() {
                 recovery.sources.request_entries(&mut self.cx);
             } else if is_last {
-                self.cx.request_entries(from);
+                self.cx.request_many_entries(from);
             }
         }
         self.fetch_next();

@@ -35,8 +35,8 @@ const MAX_SUSPENDED_INTERVALS: u64 = 20;
 /// The largest expected reply that a gossip node requests out of turn.
 const OUT_OF_TURN_BYTES: u64 = 512;
 
-/// The expected size of an entry, unless recent ones were larger.
-const MIN_ENTRY_BYTES: usize = 128;
+/// The expected size of an entry, unless recent ones were larger. No entry takes less room.
+pub(super) const MIN_ENTRY_BYTES: usize = 128;
 
 /// The size of the entries in a reply, by whether this node had them.
 #[derive(Debug, Clone, Copy, Default)]
@@ -44,6 +44,7 @@ pub(super) struct Received {
     new_bytes: usize,
     duplicate_bytes: usize,
     largest_entry_bytes: usize,
+    room_bytes: usize,
     /// Whether the reply has added to the causal context.
     pub(super) has_grown: bool,
 }
@@ -64,6 +65,7 @@ impl Received {
 
     pub(super) fn add(&mut self, bytes: usize, is_new: bool) {
         self.largest_entry_bytes = self.largest_entry_bytes.max(bytes);
+        self.room_bytes += bytes.max(MIN_ENTRY_BYTES);
         if is_new {
             self.new_bytes += bytes;
         } else {
@@ -573,7 +575,7 @@ impl<P: Policy> Context<P> {
         self.counters.fetched_new_bytes += received.new_bytes as u64;
         self.counters.fetched_duplicate_bytes += received.duplicate_bytes as u64;
         let fetcher = &mut self.fetcher;
-        fetcher.uncounted_bytes = fetcher.uncounted_bytes.saturating_add(received.bytes());
+        fetcher.uncounted_bytes = fetcher.uncounted_bytes.saturating_add(received.room_bytes);
         if fetcher.awaits(source) {
             std::mem::take(&mut fetcher.earlier_parts).and(received)
         } else {

@@ -57,7 +57,9 @@ impl Flow {
         let charge = Charge::new(self.own, ticket.level, ticket.bytes + needs.fetched_bytes);
         if self.must_yield(&peers, ticket.level, charge.size) {
             return None;
-        } else if !self.windows.has_room(charge, now_ms)
+        } else if !self
+            .windows
+            .has_room(charge, self.links.span_ms(&peers), now_ms)
             || !self.has_room_at(&peers, needs.replies, ticket, now_ms)
         {
             self.keep_turn(&peers, ticket.level, charge.size, now_ms);
@@ -95,7 +97,9 @@ impl Flow {
         if self.must_yield(involved, ticket.level, charge.size) {
             return None;
         }
-        let has_room = self.windows.has_room(charge, now_ms)
+        let has_room = self
+            .windows
+            .has_room(charge, self.links.span_ms(&[replica]), now_ms)
             && self.links.has_room(replica, charge.size, now_ms);
         if !has_room && ticket.is_urgent(now_ms) {
             self.keep_turn(involved, ticket.level, charge.size, now_ms);

@@ -82,6 +82,14 @@ impl Links {
             .for_each(|it| it.drop_held(u64::MAX));
     }
 
+    /// Returns the span of the most distant of `peers`.
+    pub(super) fn span_ms(&self, peers: &[NodeId]) -> u64 {
+        let links = peers.iter().filter_map(|peer| self.get(*peer));
+        links
+            .map(|it| it.rule.span_ms)
+            .fold(self.rule.span_ms, u64::max)
+    }
+
     /// Returns the shortest round trip to `peer`, or zero if it is unknown.
     pub(crate) fn round_trip_ms(&self, peer: NodeId) -> u64 {
         let measured = self.get(peer).map(|link| link.round_trip_ms);
@@ -149,9 +157,14 @@ impl Links {
             .note_if_long(delay_ms, rule, now_ms);
     }
 
-    /// Records that entries which this node lacked have taken `delay_ms` to arrive.
-    pub(crate) fn note_fetch(&mut self, delay_ms: u64, now_ms: u64) {
-        self.fetching.note_if_long(delay_ms, self.rule, now_ms);
+    /// Records that entries which this node lacked have taken `total_ms` to arrive. What the distance
+    /// or the slowness of their `source` explains says nothing about this node.
+    pub(crate) fn note_fetch(&mut self, source: NodeId, total_ms: u64, now_ms: u64) {
+        let usual_ms = self
+            .get(source)
+            .map_or(0, |it| it.response_ms(Size::Small, now_ms));
+        self.fetching
+            .note_if_long(total_ms.saturating_sub(usual_ms), self.rule, now_ms);
     }
 
     /// Records that a request to `peer` would meet a queue.
@@ -168,7 +181,7 @@ impl Links {
             Signal::Mark(size, number) => {
                 // One acknowledgement covers all earlier marks.
                 self.signals.retain(|(to, earlier)| {
-                    *to != from || !matches!(earlier, Signal::Acknowledgement(of, _) if *of == size)
+                    *to != from || !matches!(earlier, Signal::Acknowledgement(of, up_to) if *of == size && *up_to < number)
                 });
                 if let Some(delay_ms) = self.own_slowness_ms(now_ms) {
                     self.signal(from, Signal::Slow(delay_ms));

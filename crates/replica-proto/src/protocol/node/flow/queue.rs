@@ -109,6 +109,15 @@ impl Ticket {
         self.waited_ms(now_ms) > self.timeout_ms / URGENT_DIVISOR
     }
 
+    /// Returns whether the request continues a call. It would run out of time if it waited for as long
+    /// as the call's first request.
+    const fn is_follow_up(&self) -> bool {
+        matches!(
+            (self.patience, self.origin),
+            (Patience::Invested, Origin::Client(_))
+        )
+    }
+
     const fn class(&self) -> Class {
         (self.level as u8, self.is_write, self.bytes.ilog2() / 2)
     }
@@ -152,7 +161,9 @@ impl Queue {
 
     /// Returns whether a new request must follow one that waits.
     pub(crate) fn is_behind(&self, ticket: &Ticket, key: &Bytes) -> bool {
-        !self.is_empty() && (self.lines.contains_key(&ticket.line()) || self.keys.contains_key(key))
+        !self.is_empty()
+            && (!ticket.is_follow_up() && self.lines.contains_key(&ticket.line())
+                || self.keys.contains_key(key))
     }
 
     pub(crate) fn pressure(&self, now_ms: u64) -> Pressure {
@@ -191,10 +202,9 @@ impl Queue {
         let mut turn = (now_ms as i64, self.arrivals);
         if let Origin::Client(id) = ticket.origin {
             self.clients.insert(id);
-            // A call's later request would run out of time if it waited for as long as the first.
-            if ticket.patience == Patience::Invested {
-                turn.0 -= (ticket.timeout_ms / URGENT_DIVISOR) as i64;
-            }
+        }
+        if ticket.is_follow_up() {
+            turn.0 -= (ticket.timeout_ms / URGENT_DIVISOR) as i64;
         }
         let backlog = self.backlogs.entry(ticket.class()).or_default();
         backlog.room.take(ticket.bytes);

@@ -68,21 +68,30 @@ impl Windows {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             windows: BTreeMap::new(),
-            rule: Rule::new(config),
+            // The next request may go to more distant replicas.
+            rule: Rule::new(config).at_distance(u64::MAX),
         }
     }
 
-    pub(super) fn has_room(&mut self, charge: Charge, now_ms: u64) -> bool {
+    /// Returns whether a request may start whose most distant peer has a span of `span_ms`.
+    pub(super) fn has_room(&mut self, charge: Charge, span_ms: u64, now_ms: u64) -> bool {
         let Some(window) = self.windows.get_mut(&charge.window()) else {
             return true;
         };
         // These requests wait for something other than bandwidth, such as the replicas of one
         // partition or a session's writes. They must not hold up the others until they time out.
-        if now_ms > window.active_ms + self.rule.span_ms {
+        if now_ms > window.active_ms + span_ms {
             window.room = Room::default();
             window.generation += 1;
         }
-        window.room.is_open(0, self.rule, now_ms)
+        window.room.is_open(
+            0,
+            Rule {
+                span_ms,
+                ..self.rule
+            },
+            now_ms,
+        )
     }
 
     /// Returns for how long `node` has ended none of the requests in one of its windows.
@@ -122,8 +131,8 @@ impl Windows {
                 let shortest_ms = window.shortest_ms.get_or_insert(ms);
                 *shortest_ms = ms.min(*shortest_ms);
                 // A request takes several round trips, so doubling alone would take too long. One
-                // that has met no queue counts twice.
-                let was_quick = 2 * ms <= 3 * *shortest_ms && ms < self.rule.span_ms;
+                // that has met no queue widens the room twice as much.
+                let was_quick = 2 * ms <= 3 * *shortest_ms && ms < self.rule.span_ms / 2;
                 window
                     .room
                     .widen(charge.bytes << u8::from(was_quick), self.rule, now_ms);

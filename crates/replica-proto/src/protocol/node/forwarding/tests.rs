@@ -398,7 +398,7 @@ fn epoch_reported_for_no_pending_request_is_ignored() {
 
 #[test]
 fn each_start_has_its_own_boot_id() {
-    let lives = [1, 2, 3].map(|random| Forwarder::new(random).boot_id);
+    let lives = [1, 2, 3].map(|random| Forwarder::new(random).inner.boot_id);
     assert!(lives[0] != lives[1] && lives[1] != lives[2]);
 }
 

@@ -12,6 +12,7 @@ use crate::protocol::message::{Extent, StoreListing};
 use crate::protocol::partition::Partition;
 use crate::protocol::partition::anti_entropy::{BYTES_OF_RANGE, Index};
 use crate::protocol::partition::context::Context;
+use crate::protocol::partition::fetch::MIN_ENTRY_BYTES;
 
 /// The size below which a value costs little more than the causal context that could replace it.
 const MIN_LEFT_OUT_BYTES: usize = 128;
@@ -198,7 +199,11 @@ pub(crate) fn weight<P: Policy>(key: &Bytes, cell: &P::Cell) -> usize {
 pub(super) fn budgets(config: &Config, room: usize) -> impl Iterator<Item = Budget> + use<> {
     let parts = (room / config.chunk_bytes).clamp(1, MOST_PARTS);
     let budget = Budget {
-        events: config.chunk_keys,
+        events: if room < config.chunk_bytes {
+            (room / MIN_ENTRY_BYTES).clamp(1, config.chunk_keys)
+        } else {
+            config.chunk_keys
+        },
         bytes: room.clamp(1, config.chunk_bytes),
     };
     std::iter::repeat_n(budget, parts)
