@@ -104,6 +104,10 @@ fn with_layouts(
     }
     config.partitions = pick(rng, &[1, 2, 2, 3, 4]);
     config.chunk_keys = pick(rng, &[1, 1, 2, 100]);
+    if config.chunk_keys == 2 {
+        // A reply then has room for several messages.
+        config.chunk_bytes = 32;
+    }
     // A change needs several sync intervals, and several changes must fit into a run.
     config.sync_interval_ms = config.sync_interval_ms.min(300);
     if schedule.seed.is_multiple_of(11) && campaign.loss.is_none() {

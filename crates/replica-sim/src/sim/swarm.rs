@@ -69,6 +69,10 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     config.audit_interval_ms = 1_000;
     config.sync_interval_ms = pick(rng, &[50, 300, 2_000]);
     config.chunk_keys = pick(rng, &[1, 2, 100]);
+    if config.chunk_keys == 2 {
+        // A reply then has room for several messages.
+        config.chunk_bytes = 32;
+    }
     config.max_log_events = pick(rng, &[2, 20, 10_000]);
     config.max_exceptions = pick(rng, &[2, 1_000]);
     let mut faults = Faults {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use replica::api::{OperationId, PartitionId, RequestId, SiblingWrite};
-use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now};
+use replica::protocol::{Message, MessageOf, Node, NodeOutput, Now};
 use replica::storage::StorageError;
 use replica::{Command, Config, Level, Lww, MultiValue, NodeId, Policy, Request};
 
@@ -302,7 +302,7 @@ fn write_at_random<P: Policy>(command: impl Fn(Bytes, Option<Bytes>) -> Command<
     let mut most_covered = 0;
     for seed in 0..40 {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        let mut pair = Pair::<P>::new(random.random_range(1..4), false);
+        let mut pair = Pair::<P>::new(random.random_range(1..4));
         let keys = random.random_range(1..12);
         for step in 0..200 {
             match random.random_range(0..20) {

@@ -54,6 +54,38 @@ fn answer(bench: &mut Bench, to: u32) -> (Extent, bool) {
 }
 
 #[test]
+fn reply_of_several_messages_is_never_complete_and_outlasts_the_loss_of_any() {
+    let keys = ["a", "b", "c", "d"];
+    for lost in 0..keys.len() {
+        let mut bench = Bench::new(3, |config| config.chunk_bytes = 1);
+        for key in keys {
+            bench.write_one(A, key, Some("v"));
+        }
+        bench.lose_all();
+        ask(&mut bench, C, A, true);
+        let mut parts = bench.take(|f| f.kind() == "sync answer");
+        let shapes = parts.iter().map(|part| match &part.envelope.message {
+            Message::SyncAnswer(it) => (it.extent, it.listings.len(), it.is_continued),
+            other => panic!("{other:?}"),
+        });
+        assert!(shapes.eq([true, true, true, false].map(|more| (Extent::Part, 1, more))));
+
+        parts.remove(lost);
+        for mut part in parts.into_iter().rev() {
+            if let Message::SyncAnswer(answer) = &mut part.envelope.message {
+                answer.life = bench.life(C);
+            }
+            bench.arrive(part);
+        }
+        let has = |key: &str| bench.node(C).replica().map().contains_key(key.as_bytes());
+        assert_eq!(keys.map(has), keys.map(|key| key != keys[lost]));
+        for key in keys {
+            assert_eq!(bench.settled(key), Some("v"));
+        }
+    }
+}
+
+#[test]
 fn only_a_complete_answer_of_one_who_serves_brings_promises() {
     let mut bench = Bench::new(3, |config| {
         config.chunk_keys = 1;
