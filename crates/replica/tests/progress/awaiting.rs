@@ -49,7 +49,7 @@ impl<P: Stores> Run<P> {
             .zip(replicas)
             .map(|(writer, node)| (writer, node, Client::default(), 0))
             .collect();
-        for _ in 0..TIMEOUT_MS {
+        for _ in 0..TIMEOUT_MS * 3 / 2 {
             for (writer, node, client, reissued) in &mut clients {
                 let total = self.reissued_by(*node, &key);
                 if *writer == Writer::Plain && 1 + total - *reissued > MOST_ROUNDS {
@@ -163,6 +163,11 @@ impl<P: Stores> Run<P> {
             small.push(self.write_through(node, key, SMALL));
         }
         self.settle(24 * TIMEOUT_MS)?;
+        let successes = self.world.calls.iter().filter(|it| it.has_succeeded());
+        let large = successes.count().saturating_sub(small.len());
+        if (large as f64) < self.plan.values_per_timeout() / 2.0 {
+            return Err(format!("only {large} large writes succeeded"));
+        }
         self.check_all_succeeded(small.into_iter())
     }
 }

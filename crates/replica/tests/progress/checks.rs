@@ -47,7 +47,7 @@ impl<P: Stores> Run<P> {
         let probes = self.writes.len() as u64 - useful.offered;
         let nodes = f64::from(self.plan.nodes);
         let receivers = f64::from(self.plan.config().replication_factor) * (1.0 - 1.0 / nodes);
-        let needed = ((stored - probes) * self.plan.wire_bytes()) as f64 * receivers;
+        let needed = (stored.saturating_sub(probes) * self.plan.wire_bytes()) as f64 * receivers;
         let sent = self.world.carried() - before;
         let copies = sent.saturating_sub(self.slack_bytes(self.plan.nodes)) as f64 / needed;
         let figures = format!(
@@ -274,6 +274,10 @@ impl<P: Stores> Run<P> {
             return Err("the node has fallen behind again".into());
         }
         self.settle(12 * TIMEOUT_MS)?;
+        let successes = self.world.calls.iter().filter(|it| it.has_succeeded());
+        if successes.count() < self.world.calls.len() * 9 / 10 {
+            return Err("the node has caught up because the writes failed".into());
+        }
         Ok(figures)
     }
 
@@ -336,6 +340,7 @@ impl<P: Stores> Run<P> {
         calls: impl ExactSizeIterator<Item = usize>,
     ) -> Verdict {
         let total = calls.len();
+        assert!(total > 0, "there are no requests to check");
         let failed: Vec<_> = calls
             .map(|call| &self.world.calls[call])
             .filter(|call| !call.has_succeeded())

@@ -60,6 +60,10 @@ fn assert_seeds_pass(store: Store) {
     let seeds = std::env::var("PROGRESS_SEEDS").unwrap_or_else(|_| "0..1".into());
     let (first, end) = seeds.split_once("..").expect("PROGRESS_SEEDS is FROM..TO");
     let number = |text: &str| text.parse::<u64>().expect("a seed is a number");
+    assert!(
+        number(first) < number(end),
+        "PROGRESS_SEEDS selects no seed"
+    );
     assert_all_pass((number(first)..number(end)).flat_map(|seed| {
         let even = Plan {
             excuses_bursts: true,
@@ -92,6 +96,20 @@ fn seeds_of_the_sibling_store_make_progress() {
 #[test]
 fn seeds_of_the_gossip_store_make_progress() {
     assert_seeds_pass(Store::Gossip);
+}
+
+#[test]
+#[ignore = "takes a minute without optimisation: run `.ci/full campaigns`"]
+fn plans_that_long_campaigns_have_found_pass() {
+    let seeds = [
+        (Store::Causal, 30_545),
+        (Store::Causal, 30_959),
+        (Store::Sibling, 30_493),
+        (Store::Sibling, 11_752),
+        (Store::Timestamped, 31_766),
+        (Store::Timestamped, 21_841),
+    ];
+    assert_all_pass(seeds.map(|(store, seed)| Plan::draw(store, seed)));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Directed tests in which each client must make progress beside others. Each prints its figures.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::sleep;
-use std::time::Instant;
 
 use super::checks::{converge, time_to_recover};
 use super::cluster::Cluster;
@@ -111,7 +111,12 @@ pub(crate) fn small_writes_succeed_beside_an_overload_with_larger_ones() {
             || through_first("small", 50).at_rate(&cluster, 20.0, lasting(3 * TIMEOUT)),
         );
         assert_none_failed("small writes", &cluster.collect(small));
-        cluster.collect(large);
+        let large = cluster.collect(large);
+        let successes = large.iter().filter_map(Record::succeeded).count();
+        assert!(
+            successes > large.len() / 4,
+            "{successes} large writes succeeded"
+        );
     });
 }
 
@@ -128,17 +133,19 @@ pub(crate) fn small_requests_succeed_soon_after_the_links_narrow() {
             nodes: vec![1],
             bytes: 50 * KIB,
         };
-        let end = Instant::now() + TIMEOUT;
-        let crowd = |_: GoesOn<'_>| writes.pipeline(&cluster, 200, |_| Instant::now() < end);
-        let (_, recovery) = beside(crowd, || {
+        let is_wide = AtomicBool::new(true);
+        let crowd = |_: GoesOn<'_>| writes.pipeline(&cluster, 200, |_| is_wide.load(Relaxed));
+        let (records, recovery) = beside(crowd, || {
             sleep(TIMEOUT);
             for node in shape.ids() {
                 // This empties the queue, in which a packet larger than the new bucket would stay.
                 cluster.network.limit(node, None);
                 cluster.network.limit(node, Some(4));
             }
+            is_wide.store(false, Relaxed);
             time_to_recover(&cluster, &shape.ids().collect::<Vec<_>>())
         });
+        assert!(!errors(&records).is_empty(), "the links had no backlog");
         report(&format!("recovered in {recovery:.1?}"));
         assert!(recovery <= 3 * TIMEOUT, "the limit is three timeouts");
         cluster.network.limit_all(None);
