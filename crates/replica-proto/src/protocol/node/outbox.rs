@@ -85,7 +85,7 @@ impl<P: Policy> Outbox<P> {
         self.due_ms = None;
         self.collected.retain(|to, collected| {
             let mut way = Way::new(*to, links, outputs, now_ms);
-            if way.link.pushed_ms == Some(now_ms) {
+            if self.is_collecting && way.link.pushed_ms == Some(now_ms) {
                 self.due_ms = Some(now_ms + 1);
             } else {
                 way.send_collected(collected);
@@ -116,10 +116,13 @@ impl<P: Policy> Outbox<P> {
 
     fn pass_deferred(&mut self, links: &mut Links, now_ms: u64, outputs: &mut Vec<NodeOutput<P>>) {
         for (to, message) in self.deferred.drain(..) {
-            if message.traffic().is_none() {
-                if let Some(collected) = self.collected.get_mut(&to) {
-                    Way::new(to, links, outputs, now_ms).send_collected(collected);
-                }
+            let is_push = message.traffic().is_some();
+            if !(is_push && self.is_collecting)
+                && let Some(collected) = self.collected.get_mut(&to)
+            {
+                Way::new(to, links, outputs, now_ms).send_collected(collected);
+            }
+            if !is_push {
                 outputs.push(NodeOutput::Send { to, message });
                 continue;
             }

@@ -442,7 +442,7 @@ impl<P: Policy> Context<P> {
         if fetcher.awaits(source) {
             fetcher.earlier_parts = received;
         }
-        fetcher.note_progress(&self.config, source, Progress::Bytes, self.now.elapsed_ms);
+        fetcher.note_progress(&self.config, source, Progress::Part, self.now.elapsed_ms);
     }
 
     /// Records a joined chunk that spans the keys `from` to `next`. Returns whether the transfer

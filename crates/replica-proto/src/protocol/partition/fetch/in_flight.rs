@@ -45,6 +45,8 @@ impl Request {
 pub(crate) enum Progress {
     /// Bytes of an incomplete message have arrived.
     Bytes,
+    /// A part of a reply has arrived, and the next follows it at once.
+    Part,
     /// A large reply to a request of `sent_ms` has arrived. The next one may take `timeout_ms`.
     Reply { sent_ms: u64, timeout_ms: u64 },
 }
@@ -151,7 +153,10 @@ impl InFlight {
         else {
             return;
         };
-        let mut wait_ms = self.timeout.after_progress_ms(config);
+        let mut wait_ms = match progress {
+            Progress::Part => self.timeout.after_request_ms(config, true),
+            _ => self.timeout.after_progress_ms(config),
+        };
         if let Progress::Reply {
             sent_ms,
             timeout_ms,
