@@ -171,19 +171,19 @@ fn chosen_seeds_of_the_majority_store_pass_and_keep_their_traces() {
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn chosen_seeds_of_the_timestamped_store_pass_and_keep_their_traces() {
-    run_fixed(System::Timestamped, 0..120);
+    run_fixed(System::Timestamped, 0..400);
 }
 
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn chosen_seeds_of_the_causal_store_pass_and_keep_their_traces() {
-    run_fixed(System::Causal, 1030..1180);
+    run_fixed(System::Causal, 1030..1530);
 }
 
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn chosen_seeds_of_the_sibling_store_pass_and_keep_their_traces() {
-    run_fixed(System::Siblings, 130..270);
+    run_fixed(System::Siblings, 130..730);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn chosen_seeds_of_the_gossip_store_pass_and_keep_their_traces() {
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn chosen_seeds_of_the_linearizable_level_pass_and_keep_their_traces() {
-    run_fixed(System::Linearizable, 0..100);
+    run_fixed(System::Linearizable, 0..600);
 }
 
 /// Every level of every system is tried through every node once all faults have ended.

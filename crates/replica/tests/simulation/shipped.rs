@@ -44,7 +44,7 @@ fn run_seeds(system: System, seeds: Range<u64>) -> Probes {
 #[test]
 fn first_seeds_of_every_store_pass_and_form_batches() {
     for system in System::ALL {
-        run_seeds(system, sample(0..2, 0..4));
+        run_seeds(system, sample(0..4, 0..8));
     }
 }
 
