@@ -1,12 +1,12 @@
 //! The members of a gossip cluster, and the links between them, as a sans-IO state machine.
 //!
-//! 1. The [list](list::List) of members is a CRDT. A changed record is passed on over all links,
+//! 1. The list of members is a CRDT. A changed record is passed on over all links,
 //!    and digests repair the losses.
-//! 2. A node keeps links to its successors in a few [rings], and suspects those that it cannot
+//! 2. A node keeps links to its successors in a few rings, and suspects those that it cannot
 //!    reach. A suspected member refutes that with a higher version of its record.
 //! 3. Each node decides for itself that a member is down, once the suspicion has lasted.
 //! 4. A node keeps dialling former members, so that a partition heals without any seed.
-//! 5. A node asks its [seeds] for a first member, and has [synced](syncing) once it has the events of
+//! 5. A node asks its seeds for a first member, and has synced once it has the events of
 //!    one that has.
 //!
 //! Only for `replica-runtime`. Any release may change it.

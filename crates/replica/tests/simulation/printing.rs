@@ -145,6 +145,7 @@ fn set(node: &mut Config, name: &str, value: &str) {
         "restart_patience_ms" => node.restart_patience_ms = number(),
         "operation_memory" => node.operation_memory = number() as usize,
         "chunk_keys" => node.chunk_keys = number() as usize,
+        "chunk_bytes" => node.chunk_bytes = number() as usize,
         "max_log_events" => node.max_log_events = number() as usize,
         "max_exceptions" => node.max_exceptions = number() as usize,
         "max_exception_bytes" => node.max_exception_bytes = number() as usize,

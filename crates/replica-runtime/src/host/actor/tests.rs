@@ -463,7 +463,7 @@ fn nearly_full_disk_takes_only_reads_and_deletes_until_it_has_space() {
             0,
         );
         actor.step();
-        let mut sent = std::mem::take(&mut *lock(&log.sent)).into_iter();
+        let mut sent = mem::take(&mut *lock(&log.sent)).into_iter();
         sent.rfind(|it| it.envelope().is_none()).expect("a reply")
     };
     let NodeMessage::Life { life, .. } = forward(1, None, put("a")) else {
