@@ -3,7 +3,7 @@
 use replica::sim::{Campaign, Probes, Report, System, run_seed};
 use std::ops::Range;
 
-use super::{record_shipped, sample, sampled_campaign};
+use super::{record_shipped, sampled_campaign};
 
 fn run(system: System, seed: u64) -> Report {
     let (report, _) = record_shipped(seed, &sampled_campaign(system));
@@ -44,7 +44,7 @@ fn run_seeds(system: System, seeds: Range<u64>) -> Probes {
 #[test]
 fn first_seeds_of_every_store_pass_and_form_batches() {
     for system in System::ALL {
-        run_seeds(system, sample(0..4, 0..8));
+        run_seeds(system, 0..8);
     }
 }
 
