@@ -47,7 +47,8 @@ impl<P: Policy> Node<P> {
             ..self.flow.links.rule
         };
         let periodic = self.window.room.limit(rule, now_ms) / 2;
-        let (mut requests, mut taken) = (0, 0);
+        let mut requests = 0;
+        let mut taken = 0;
         let mut endings = Vec::new();
         let mut waiting = Vec::new();
         for (id, partition) in &mut self.partitions {

@@ -36,7 +36,8 @@ impl Asking {
     pub(super) fn start(&mut self, request: SeedRequest) {
         while self.tasks.try_join_next().is_some() {}
         let name = self.seeds.names[request.seed].clone();
-        let (finder, events) = (self.seeds.finder.clone(), self.events.clone());
+        let finder = self.seeds.finder.clone();
+        let events = self.events.clone();
         self.tasks.spawn(async move {
             let result = ask(&name, request.addresses, &finder, &events).await;
             let _has_stopped = events

@@ -39,7 +39,8 @@ impl Forwarder {
     }
 
     fn start(&mut self, id: u64, request: Request, config: &Config) -> Option<Next<Lww>> {
-        let (request, owners) = ((RequestId(id), request), OWNERS.to_vec());
+        let request = (RequestId(id), request);
+        let owners = OWNERS.to_vec();
         self.inner.start(
             request,
             PartitionId(7),

@@ -160,7 +160,8 @@ async fn either_end_of_a_resting_link_notices_that_the_other_stops_and_returns()
     for (stays, goes) in [(0, 1), (1, 0)] {
         let (transports, records) = resting_pair().await;
         let options = transports[goes].shared.options.clone();
-        let (stayer, goer) = (transports[stays].shared.node(), options.node);
+        let stayer = transports[stays].shared.node();
+        let goer = options.node;
         transports[goes].stop().await;
         assert_eq!(next(&records[stays].reachable).await, (goer, false));
 
