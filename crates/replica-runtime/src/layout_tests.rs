@@ -80,6 +80,7 @@ fn tcp_modules_import_only_from_lower_modules() {
         "handshake",
         "table",
         "shared",
+        "writer",
         "lane",
         "peers",
         "joining",

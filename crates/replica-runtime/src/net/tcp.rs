@@ -88,6 +88,7 @@ mod seeds;
 mod shared;
 mod stream;
 mod table;
+mod writer;
 
 #[cfg(test)]
 mod tests;
