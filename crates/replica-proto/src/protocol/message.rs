@@ -205,7 +205,8 @@ pub enum Message<C = StoredCell> {
         listings: Vec<StoreListing<C>>,
         /// The lower bound of the next chunk, or `None` if this chunk is the last.
         next: Option<Cut<Bytes>>,
-        /// The bound in the request whose reply this chunk ends, or `None` if more chunks follow.
+        /// The bound in the request whose reply this chunk ends, or `None` for any other chunk. The
+        /// receiver may then ask again, even if further chunks are on their way.
         ends: Option<Cut<Bytes>>,
         /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
         /// writes have reached every replica. Their other writes are permanently lost, so the
@@ -389,7 +390,8 @@ pub struct SyncAnswer<C = StoredCell> {
     pub listings: Vec<StoreListing<C>>,
     /// How much of the requester's missing data is in `listings`.
     pub extent: Extent,
-    /// Whether another part of this reply follows.
+    /// Whether this is any part but the one that ends the reply. After that one, the receiver may ask
+    /// again, even if further parts are on their way.
     pub is_continued: bool,
     /// The low watermarks of the sender and of the other replicas that it has heard from. Each is a
     /// lower bound on a replica's future timestamps. Present only in a complete reply.

@@ -18,6 +18,7 @@ use crdt::causal::{CausalContext, Cell as _};
 use crdt::store::Cut;
 use std::collections::BTreeMap;
 
+use super::catch_up::Tails;
 use super::context::Context;
 use crate::api::{Config, NodeId, Policy, node_of};
 use crate::protocol::Now;
@@ -42,6 +43,7 @@ pub(super) struct AntiEntropy {
     pub(super) audits: Audits,
     pub(super) recent: Recent,
     pub(super) index: Index,
+    pub(super) tails: Tails,
     /// The peers that were asked to pause their pushes, and when each is asked again.
     pub(super) pauses: BTreeMap<NodeId, u64>,
 }
@@ -57,6 +59,7 @@ impl AntiEntropy {
             audits: Audits::default(),
             recent: Recent::default(),
             index: Index::default(),
+            tails: Tails::default(),
             pauses: BTreeMap::new(),
         }
     }
@@ -151,10 +154,11 @@ impl AntiEntropy {
         *count >= 2
     }
 
-    /// Forgets the audits and the index, because the node has discarded its data or has failed.
+    /// Forgets what it has kept about the data, because the node has discarded its data or has failed.
     pub(super) fn reset(&mut self) {
         self.audits = Audits::default();
         self.index = Index::default();
+        self.tails = Tails::default();
     }
 }
 

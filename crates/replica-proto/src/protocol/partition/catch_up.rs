@@ -22,7 +22,7 @@
 //! - `KnowledgeOnly`: the request wanted no entries, only the source's knowledge.
 //!
 //! A request says how many bytes its sender has room for. The source fills them with up to
-//! [`MOST_PARTS`] messages, so that one request keeps a distant link busy.
+//! [`MOST_PARTS`] messages, whose [tail](tails) keeps a distant link busy until the next request.
 //!
 //! Joining is idempotent and each request says where to go on, so any message may be lost or
 //! repeated.
@@ -45,6 +45,7 @@
 mod evidence;
 mod incarnations;
 pub(super) mod missing;
+mod tails;
 
 use bytes::Bytes;
 use crdt::causal::{DotStore as _, Knows as _};
@@ -58,7 +59,9 @@ use crate::protocol::partition::fetch::Received;
 use crate::protocol::partition::membership::Role;
 use crate::protocol::partition::{Partition, anti_entropy};
 pub(crate) use missing::MOST_PARTS;
-use missing::{budgets, weight};
+use missing::{Part, budgets, weight};
+use tails::Tail;
+pub(super) use tails::Tails;
 
 /// What each copied key counts against a learner's rate limit besides its key and value, in bytes.
 /// Small keys cost more to store than their size suggests.
@@ -91,12 +94,16 @@ impl<P: Policy> Partition<P> {
 
         let is_learner = self.cx.members.role_of(from) == Some(Role::Learner);
         let parts = match room {
-            Some(room) => self.parts_for(remote, room, is_learner),
-            None => vec![(Vec::new(), Extent::KnowledgeOnly)],
+            Some(room) => self.parts_for(from, remote, room, is_learner),
+            None => vec![Part::empty(Extent::KnowledgeOnly)],
         };
-        let count = parts.len();
-        for (index, (listings, extent)) in parts.into_iter().enumerate() {
-            let reply = self.answer_with(origin, life, listings, extent, index + 1 < count);
+        let end = tails::end_of(parts.len(), parts.last().is_some_and(|it| it.is_full));
+        if end + 1 < parts.len() {
+            let events = parts[end + 1..].iter().flat_map(Part::events);
+            self.keep_tail(from, Tail::Events(events.collect()));
+        }
+        for (index, part) in parts.into_iter().enumerate() {
+            let reply = self.answer_with(origin, life, part.listings, part.extent, index != end);
             self.cx.send(from, reply);
         }
 
@@ -174,24 +181,33 @@ impl<P: Policy> Partition<P> {
 
     /// Step 5, at the source: sends the chunks of a full state transfer that start at `start`.
     pub(super) fn send_chunks(&mut self, to: NodeId, start: &Cut<Bytes>, room: usize) {
-        let cx = &mut self.cx;
-        let mut budgets = budgets(&cx.config, room).peekable();
-        let mut next = Some(start.clone());
-        while let Some(from) = next
-            && let Some(budget) = budgets.next()
-        {
-            let replica = cx.local.replica();
-            let chunk = replica.transfer_chunk(&from, budget, weight::<P>);
+        let mut chunks = Vec::new();
+        let mut next = Some(self.anti_entropy.tails.take_start(to, start));
+        for budget in budgets(&self.cx.config, room) {
+            let Some(from) = next else { break };
+            let chunk = (self.cx.local.replica()).transfer_chunk(&from, budget, weight::<P>);
             next = chunk.next.clone();
+            chunks.push((from, chunk));
+        }
+        let end = tails::end_of(chunks.len(), next.is_some());
+        if let Some(((first, _), next)) = chunks.get(end + 1).zip(next) {
+            self.keep_tail(to, Tail::Keys(first.clone()..next));
+        }
+        for (index, (from, chunk)) in chunks.into_iter().enumerate() {
             let message = Message::TransferAnswer {
                 from,
                 listings: chunk.listings,
                 next: chunk.next,
-                ends: (next.is_none() || budgets.peek().is_none()).then(|| start.clone()),
-                closed: Arc::clone(replica.closed()),
+                ends: (index == end).then(|| start.clone()),
+                closed: Arc::clone(self.cx.local.replica().closed()),
             };
-            cx.send(to, message);
+            self.cx.send(to, message);
         }
+    }
+
+    fn keep_tail(&mut self, peer: NodeId, tail: Tail) {
+        let until_ms = self.cx.now.elapsed_ms + self.cx.config.request_timeout_ms;
+        self.anti_entropy.tails.insert(peer, tail, until_ms);
     }
 
     /// Step 6: joins the chunk from `cut` up to `next`, and requests the following ones if it

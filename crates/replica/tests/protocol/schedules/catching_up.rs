@@ -1,6 +1,7 @@
 //! How nodes catch up: what they request from which peer, and when they may serve.
 
 mod repeated_transfers;
+mod tails;
 
 use bytes::Bytes;
 use crdt::Timestamp;

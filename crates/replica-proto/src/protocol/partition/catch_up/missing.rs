@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::api::{Config, Policy};
+use crate::api::{Config, NodeId, Policy};
 use crate::protocol::message::{Extent, StoreListing};
 use crate::protocol::partition::Partition;
 use crate::protocol::partition::anti_entropy::{BYTES_OF_RANGE, Index};
@@ -20,62 +20,78 @@ const MIN_LEFT_OUT_BYTES: usize = 128;
 /// The most messages in one reply.
 pub(crate) const MOST_PARTS: usize = 16;
 
-type Part<P> = (Vec<StoreListing<<P as Policy>::Cell>>, Extent);
+/// The entries in one message of a reply.
+pub(super) struct Part<P: Policy> {
+    pub(super) listings: Vec<StoreListing<P::Cell>>,
+    pub(super) extent: Extent,
+    /// Whether further entries did not fit, and can be chosen before the peer has joined these.
+    pub(super) is_full: bool,
+}
+
+impl<P: Policy> Part<P> {
+    pub(super) const fn empty(extent: Extent) -> Self {
+        Self {
+            listings: Vec::new(),
+            extent,
+            is_full: false,
+        }
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &KeyListing<Bytes, P::Cell>> {
+        self.listings.iter().filter_map(|listing| match listing {
+            Listing::Key(entry) => Some(entry),
+            Listing::Interval(_) => None,
+        })
+    }
+
+    pub(super) fn events(&self) -> impl Iterator<Item = Dot> {
+        self.entries().flat_map(|it| it.covered().iter().copied())
+    }
+}
 
 impl<P: Policy> Partition<P> {
-    /// Returns the parts of the reply to a peer with the causal context `remote`. There is at least one.
+    /// Returns the parts of the reply to a `peer` with the causal context `remote`. There is at least one.
     ///
     /// Each part takes the earlier ones for writes that are on their way. It is thus valid even if
     /// they are lost, and never says that the reply is complete.
     pub(super) fn parts_for(
         &mut self,
+        peer: NodeId,
         remote: &Knowledge<Bytes>,
         room: usize,
         is_learner: bool,
     ) -> Vec<Part<P>> {
         self.add_fenced_events_to_base();
         let cx = &mut self.cx;
+        let mut queued = self.anti_entropy.tails.take_events(peer);
         // A learner is sent no writes, and would fall further behind in another transfer.
-        let mut queued = if is_learner {
-            CausalContext::default()
-        } else {
-            self.anti_entropy.recent.omitted(cx)
-        };
+        if !is_learner {
+            queued.extend(self.anti_entropy.recent.omitted(cx).ranges());
+        }
         let mut parts: Vec<Part<P>> = Vec::new();
         let mut keys = BTreeSet::new();
         for budget in budgets(&cx.config, room) {
-            if let Some((listings, extent)) = parts.last() {
-                let entries = || listings.iter().filter_map(entry_of::<P>);
+            if let Some(last) = parts.last() {
                 // A key range names no events, so the next part would repeat it.
-                if *extent != Extent::Part
-                    || listings.is_empty()
-                    || entries().count() < listings.len()
-                {
+                if !last.is_full || last.entries().count() < last.listings.len() {
                     break;
                 }
-                queued.extend(entries().flat_map(|it| it.covered().iter().copied()));
-                keys.extend(entries().map(|it| it.key().clone()));
+                queued.extend(last.events());
+                keys.extend(last.entries().map(|it| it.key().clone()));
             }
             let index = &mut self.anti_entropy.index;
             let part = missing_entries(cx, index, (remote, &queued), budget, !is_learner);
             // Only the next request can show that the peer has the value of an often overwritten key.
-            let entries = part.0.iter().filter_map(entry_of::<P>);
-            let new = entries.filter(|it| !keys.contains(it.key())).count();
-            if !parts.is_empty() && 2 * new <= part.0.len() {
+            let new = part.entries().filter(|it| !keys.contains(it.key())).count();
+            if let Some(last) = parts.last_mut()
+                && 2 * new <= part.listings.len()
+            {
+                last.is_full = false;
                 break;
             }
             parts.push(part);
         }
         parts
-    }
-}
-
-const fn entry_of<P: Policy>(
-    listing: &StoreListing<P::Cell>,
-) -> Option<&KeyListing<Bytes, P::Cell>> {
-    match listing {
-        Listing::Key(entry) => Some(entry),
-        Listing::Interval(_) => None,
     }
 }
 
@@ -100,7 +116,11 @@ fn missing_entries<P: Policy>(
             continue;
         } else if budget.bytes == 0 {
             cx.counters.cut_answers += 1;
-            return (listings, Extent::Part);
+            return Part {
+                listings,
+                extent: Extent::Part,
+                is_full: true,
+            };
         }
         let bytes = weight::<P>(delta.key(), delta.cell()) + delta.covered().len() * BYTES_OF_RANGE;
         budget.bytes = budget.bytes.saturating_sub(bytes);
@@ -136,15 +156,20 @@ fn missing_entries<P: Policy>(
             if !delta.complete {
                 index.keep(cx);
             }
-            if delta.complete && !omits_events {
-                (listings, Extent::Complete)
-            } else {
-                (listings, Extent::Part)
+            let is_complete = delta.complete && !omits_events;
+            Part {
+                listings,
+                extent: if is_complete {
+                    Extent::Complete
+                } else {
+                    Extent::Part
+                },
+                is_full: !delta.complete,
             }
         }
         Ok(_) | Err(crdt::store::Truncated) => {
             cx.counters.truncated_answers += 1;
-            (Vec::new(), Extent::Truncated)
+            Part::empty(Extent::Truncated)
         }
     }
 }
