@@ -103,7 +103,9 @@ fn seeds_of_the_gossip_store_make_progress() {
 fn plans_that_long_campaigns_have_found_pass() {
     let seeds = [
         (Store::Causal, 30_545),
+        (Store::Causal, 30_762),
         (Store::Causal, 30_959),
+        (Store::Majority, 31_163),
         (Store::Sibling, 30_493),
         (Store::Sibling, 11_752),
         (Store::Timestamped, 31_766),

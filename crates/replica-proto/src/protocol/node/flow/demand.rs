@@ -57,11 +57,11 @@ impl Flow {
         let charge = Charge::new(self.own, ticket.level, ticket.bytes + needs.fetched_bytes);
         if self.must_yield(&peers, ticket.level, charge.size) {
             return None;
-        } else if !self
-            .windows
-            .has_room(charge, self.links.span_ms(&peers), now_ms)
-            || !self.has_room_at(&peers, needs.replies, ticket, now_ms)
-        {
+        }
+        // One large request can fill a window, and a burst would then run one request at a time.
+        let has_room = (self.windows).has_room(charge, self.links.span_ms(&peers), now_ms)
+            || ticket.is_urgent(now_ms) && self.windows.requests(charge) == 1;
+        if !has_room || !self.has_room_at(&peers, needs.replies, ticket, now_ms) {
             self.keep_turn(&peers, ticket.level, charge.size, now_ms);
             return None;
         }

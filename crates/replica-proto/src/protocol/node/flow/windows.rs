@@ -94,6 +94,12 @@ impl Windows {
         )
     }
 
+    /// Returns the number of requests in the window of `charge`.
+    pub(super) fn requests(&self, charge: Charge) -> usize {
+        let window = self.windows.get(&charge.window());
+        window.map_or(0, |it| it.requests)
+    }
+
     /// Returns for how long `node` has ended none of the requests in one of its windows.
     pub(super) fn silence_ms(&self, node: NodeId, now_ms: u64) -> u64 {
         let windows = (self.windows).range((node, Size::Small, 0)..=(node, Size::Large, u8::MAX));
