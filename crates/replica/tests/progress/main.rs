@@ -114,6 +114,12 @@ fn plans_that_long_campaigns_have_found_pass() {
     assert_all_pass(seeds.map(|(store, seed)| Plan::draw(store, seed)));
 }
 
+/// One such value fills the least room of its link, which the other nodes' pushes keep full for seconds.
+#[test]
+fn small_forwarded_writes_succeed_beside_values_of_50_kb_on_slow_links() {
+    assert_all_pass([71, 78, 5_036].map(|seed| Plan::draw_uneven(Store::Causal, seed)));
+}
+
 #[test]
 fn overloaded_stores_keep_working_and_recover() {
     assert_all_pass(Store::ALL.map(|store| Plan::new(store, 8, 16_000, Trouble::Writes(15))));

@@ -8,7 +8,7 @@ use replica::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The size from which a message uses the second connection.
-const LARGE_BYTES: u64 = 64 << 10;
+const LARGE_BYTES: u64 = 16 << 10;
 
 /// The largest control message that may overtake the others.
 const CONTROL_BYTES: u64 = 4 << 10;

@@ -149,7 +149,7 @@ fn peer_without_room_gets_only_the_latest_value() {
     pair.put(0, 0, 40_000);
     for _ in 0..500 {
         pair.tick();
-        pair.put(0, 1, 10_000);
+        pair.put(0, 1, 20_000);
     }
     assert_eq!(pair.keys_in_flight(), [1]);
     pair.deliver();
@@ -219,8 +219,8 @@ fn batch_that_has_grown_large_delays_no_small_push() {
     };
     let [first, second] = [0, 1].map(|partition| key_of(PartitionId(partition)));
     pair.put(0, second, 100_000);
-    // Each overwritten write adds to the batch, which thus exceeds 64 KiB.
-    (0..100).for_each(|_| pair.put(0, first, 65_000));
+    // Each overwritten write adds to the batch, which thus exceeds 16 KiB.
+    (0..100).for_each(|_| pair.put(0, first, 16_000));
     pair.put(0, second, 64);
     pair.tick();
     assert_eq!(pair.keys_in_flight(), [1, 1]);

@@ -377,7 +377,7 @@ settings! {
         ///   (peer_frame_bytes - max_key_bytes - chunk_bytes - max_exception_bytes - 64 KiB) / store.replication_factor.
         peer_frame_bytes: usize = Integer(65_536, 4 * GIB - 1, "bytes"), Preset("67108864");
         /// Messages of at least this size use a separate connection to the peer, so that they do not delay small messages.
-        peer_large_bytes: usize = Integer(1024, GIB, "bytes"), Preset("65536");
+        peer_large_bytes: usize = Integer(1024, GIB, "bytes"), Preset("16384");
         /// Maximum number of messages in the send queue of one peer connection. Further messages are dropped and retransmitted
         /// later.
         peer_queue_frames: usize = Integer(1, 10_000_000, "messages"), Preset("65536");

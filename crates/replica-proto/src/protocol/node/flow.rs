@@ -32,7 +32,7 @@ pub(super) use parked::Parked;
 pub use queue::{Patience, Pressure};
 pub(super) use queue::{Queue, Ticket};
 pub use room::Size;
-pub(super) use room::{LEAST_BYTES, Room, Rule};
+pub(super) use room::{LARGE_BYTES, LEAST_BYTES, Room, Rule};
 pub use signal::Signal;
 pub(super) use windows::Charge;
 use windows::Windows;

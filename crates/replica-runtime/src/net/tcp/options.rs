@@ -64,7 +64,7 @@ impl Default for TransportLimits {
     fn default() -> Self {
         Self {
             max_frame_bytes: 64 << 20,
-            large_frame_bytes: 64 << 10,
+            large_frame_bytes: 16 << 10,
             queue_frames: 1 << 16,
             queue_bytes: 64 << 20,
             max_handshakes: 64,

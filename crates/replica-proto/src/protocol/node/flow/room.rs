@@ -13,8 +13,9 @@ pub(crate) const LEAST_BYTES: usize = 32 << 10;
 /// The most bytes in flight. A transport must be able to queue that much.
 pub(super) const MOST_BYTES: usize = 16 << 20;
 
-/// The size from which a message has a lane of its own, as in the TCP transport.
-const LARGE_BYTES: usize = 64 << 10;
+/// The size from which a message has a lane of its own, as in the TCP transport. Two smaller ones fit
+/// into the least room, so that none of them alone holds up the small requests.
+pub(crate) const LARGE_BYTES: usize = LEAST_BYTES / 2;
 
 /// A room changes in steps of about this part: of its span, and of its bytes.
 pub(super) const STEPS: usize = 64;
@@ -22,9 +23,9 @@ pub(super) const STEPS: usize = 64;
 /// Small and large messages have separate rooms, so that small ones do not wait for large ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Size {
-    /// Below 64 KiB.
+    /// Below 16 KiB.
     Small,
-    /// 64 KiB or more.
+    /// 16 KiB or more.
     Large,
 }
 

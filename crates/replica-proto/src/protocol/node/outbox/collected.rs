@@ -14,11 +14,11 @@ use std::sync::Arc;
 use super::traffic::{Measured, RANGE_BYTES};
 use crate::api::{Config, PartitionId, Policy};
 use crate::protocol::message::batches::MAX_BATCH;
-use crate::protocol::node::flow::{LEAST_BYTES, Size};
+use crate::protocol::node::flow::{LARGE_BYTES, Size};
 use crate::protocol::{Envelope, Message, MessageOf, NodeMessage, StoreListing};
 
-/// The most bytes in a batch of several keys. Two such batches fit into the least room.
-const MOST_BYTES: usize = LEAST_BYTES / 2;
+/// The most bytes in a batch of several keys. A batch of small pushes must be small too.
+const MOST_BYTES: usize = LARGE_BYTES - 1;
 
 /// The most overwritten writes that one batch covers.
 const MOST_OVERWRITTEN: usize = 1 << 10;
