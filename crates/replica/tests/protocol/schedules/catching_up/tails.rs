@@ -36,7 +36,7 @@ fn deliver_without_tail(bench: &mut Bench) -> [Vec<Bytes>; 2] {
             match listing {
                 Listing::Key(entry) => keys.push(entry.key().clone()),
                 Listing::Interval(range) => {
-                    keys.extend(range.cells().iter().map(|it| it.0.clone()))
+                    keys.extend(range.cells().iter().map(|it| it.0.clone()));
                 }
             }
         }
