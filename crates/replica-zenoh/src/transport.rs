@@ -18,8 +18,8 @@ use crate::presence::Presence;
 use crate::watch::Listener;
 use crate::{Network, lock};
 
-/// The size from which a frame waits for a congested link, as flow control expects. It may travel in parts,
-/// and zenoh could drop one of them on every attempt over a slow link.
+/// The size from which a frame waits for a congested link, as flow control expects. zenoh could
+/// otherwise drop one of the frame's parts on every attempt over a slow link.
 const LARGE_FRAME_BYTES: usize = 16 << 10;
 
 /// How long a stopping transport waits for its queued frames.

@@ -205,8 +205,8 @@ pub enum Message<C = StoredCell> {
         listings: Vec<StoreListing<C>>,
         /// The lower bound of the next chunk, or `None` if this chunk is the last.
         next: Option<Cut<Bytes>>,
-        /// The bound in the request whose reply this chunk ends, or `None` for any other chunk. The
-        /// receiver may then ask again, even if further chunks are on their way.
+        /// The bound in the request whose reply this chunk ends, or `None` for any other chunk. Once
+        /// a reply has ended, the receiver may ask again, even if further chunks are on their way.
         ends: Option<Cut<Bytes>>,
         /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
         /// writes have reached every replica. Their other writes are permanently lost, so the

@@ -3,7 +3,7 @@
 //! Gossip, anti-entropy, recovery and layout changes decide which sources to ask. This module
 //! decides when. A partition waits for **one reply with entries at a time**, and builds each
 //! request from what it has by then. No two sources therefore send it the same entry, unless a
-//! request times out or a gossip node lacks only a few bytes.
+//! request times out, the tail of a reply is on its way, or a gossip node lacks only a few bytes.
 //!
 //! This is step 1 of [`catch_up`](super::catch_up). It never decides whether a reply is joined, or
 //! what it proves.
