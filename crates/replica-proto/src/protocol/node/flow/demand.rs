@@ -58,10 +58,10 @@ impl Flow {
         if self.must_yield(&peers, ticket.level, charge.size) {
             return None;
         }
-        // One large request can fill a window, and a burst would then run one request at a time.
-        let has_room = (self.windows).has_room(charge, self.links.span_ms(&peers), now_ms)
-            || ticket.is_urgent(now_ms) && self.windows.requests(charge) == 1;
-        if !has_room || !self.has_room_at(&peers, needs.replies, ticket, now_ms) {
+        let span_ms = self.links.span_ms(&peers);
+        if !self.windows.has_room(charge, ticket, span_ms, now_ms)
+            || !self.has_room_at(&peers, needs.replies, ticket, now_ms)
+        {
             self.keep_turn(&peers, ticket.level, charge.size, now_ms);
             return None;
         }
@@ -97,9 +97,8 @@ impl Flow {
         if self.must_yield(involved, ticket.level, charge.size) {
             return None;
         }
-        let has_room = self
-            .windows
-            .has_room(charge, self.links.span_ms(&[replica]), now_ms)
+        let span_ms = self.links.span_ms(&[replica]);
+        let has_room = self.windows.has_room(charge, ticket, span_ms, now_ms)
             && self.links.has_room(replica, charge.size, now_ms);
         if !has_room && ticket.is_urgent(now_ms) {
             self.keep_turn(involved, ticket.level, charge.size, now_ms);

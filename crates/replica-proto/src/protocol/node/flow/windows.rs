@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::queue::Ticket;
 use super::room::{Room, Rule, STEPS, Size};
 use crate::api::{Config, Level, NodeId};
 
@@ -74,7 +75,13 @@ impl Windows {
     }
 
     /// Returns whether a request may start whose most distant peer has a span of `span_ms`.
-    pub(super) fn has_room(&mut self, charge: Charge, span_ms: u64, now_ms: u64) -> bool {
+    pub(super) fn has_room(
+        &mut self,
+        charge: Charge,
+        ticket: &Ticket,
+        span_ms: u64,
+        now_ms: u64,
+    ) -> bool {
         let Some(window) = self.windows.get_mut(&charge.window()) else {
             return true;
         };
@@ -84,20 +91,12 @@ impl Windows {
             window.room = Room::default();
             window.generation += 1;
         }
-        window.room.is_open(
-            0,
-            Rule {
-                span_ms,
-                ..self.rule
-            },
-            now_ms,
-        )
-    }
-
-    /// Returns the number of requests in the window of `charge`.
-    pub(super) fn requests(&self, charge: Charge) -> usize {
-        let window = self.windows.get(&charge.window());
-        window.map_or(0, |it| it.requests)
+        let rule = Rule {
+            span_ms,
+            ..self.rule
+        };
+        // One large request can fill a window, and a burst would then run one request at a time.
+        window.room.is_open(0, rule, now_ms) || window.requests == 1 && ticket.is_urgent(now_ms)
     }
 
     /// Returns for how long `node` has ended none of the requests in one of its windows.
