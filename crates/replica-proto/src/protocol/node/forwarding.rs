@@ -359,7 +359,12 @@ impl<P: Policy> Forwards<P> {
                 continue;
             }
             let replica = pending.owners[pending.asked];
-            let delivery = unacknowledged.delivery(replica, pending.resending.sent_ms);
+            let mut delivery = unacknowledged.delivery(replica, pending.resending.sent_ms);
+            if flow.links.has_dropped(replica, pending.resending.sent_ms) {
+                pending.is_cut = true;
+                pending.resending.sent_ms = now_ms;
+                delivery = Delivery::Unknown;
+            }
             let is_write = pending.forwarded.command.is_write();
             if pending.is_copy_useless(delivery, &self.avoided, flow, now_ms) {
                 continue;

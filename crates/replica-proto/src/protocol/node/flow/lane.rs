@@ -1,6 +1,7 @@
 //! The messages of one size to one peer: those in flight, and those that wait for room.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::parked::Parked;
 use super::room::{MOST_BYTES, Room, Rule};
@@ -33,6 +34,8 @@ pub(super) struct Lane {
     /// The bytes of the requests that have started since the node last took its outputs.
     pub(super) reserved: usize,
     held: [Held; 2],
+    /// The times at which the awaited messages of the latest drop were produced.
+    pub(super) dropped_ms: Range<u64>,
     /// The time and the delay of the latest acknowledgement of any bytes.
     latest: Option<(u64, u64)>,
     /// The delay of that acknowledgement, or of a later reply to a forwarded request.
@@ -120,6 +123,12 @@ impl Lane {
     ///
     /// Dropping only the oldest would leave the peer with many small gaps in its causal context.
     pub(super) fn drop_held(&mut self, before_ms: u64) {
+        let awaited = &self.held[Traffic::Awaited as usize].messages;
+        if let Some((first, last)) = awaited.front().zip(awaited.back())
+            && first.2 < before_ms
+        {
+            self.dropped_ms = first.2..last.2 + 1;
+        }
         for held in &mut self.held {
             if held.messages.front().is_some_and(|it| it.2 < before_ms) {
                 *held = Held::default();

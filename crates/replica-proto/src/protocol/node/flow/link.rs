@@ -115,6 +115,10 @@ impl Link {
         self.lanes.iter_mut().for_each(|it| it.drop_held(before_ms));
     }
 
+    pub(super) fn has_dropped(&self, sent_ms: u64) -> bool {
+        self.lanes.iter().any(|it| it.dropped_ms.contains(&sent_ms))
+    }
+
     pub(super) fn mark_if_due(&mut self, size: Size, is_last: bool, now_ms: u64) -> Option<Signal> {
         let is_due = self.lanes[size as usize].is_mark_due(is_last, self.rule, now_ms);
         is_due.then(|| self.mark(size, now_ms))

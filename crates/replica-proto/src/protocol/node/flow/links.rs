@@ -167,6 +167,11 @@ impl Links {
             .note_if_long(total_ms.saturating_sub(usual_ms), self.rule, now_ms);
     }
 
+    /// Returns whether an awaited message to `peer` from `sent_ms` was dropped for lack of room.
+    pub(crate) fn has_dropped(&self, peer: NodeId, sent_ms: u64) -> bool {
+        self.get(peer).is_some_and(|it| it.has_dropped(sent_ms))
+    }
+
     /// Records that a request to `peer` would meet a queue.
     pub(crate) fn note_busy(&mut self, peer: NodeId, now_ms: u64) {
         self.touch(peer).busy_until_ms = now_ms + self.rule.span_ms;

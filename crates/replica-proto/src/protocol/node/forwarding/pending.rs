@@ -26,7 +26,7 @@ pub(super) struct Pending<P: Policy> {
     pub(super) is_doubtful: bool,
     /// Whether the partition may have other replicas than those that were asked.
     pub(super) has_moved: bool,
-    /// Whether the connection to the asked owner has changed, which may have lost a message.
+    /// Whether the message may be lost, because it was dropped or its connection has changed.
     pub(super) is_cut: bool,
     pub(super) deadline_ms: u64,
     pub(super) resending: Resending,
