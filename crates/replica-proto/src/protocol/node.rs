@@ -381,6 +381,10 @@ impl<P: Policy> Node<P> {
                 life,
                 request,
             } => self.serve((from, asker, number), life, request, refusal, now),
+            NodeMessage::AskLife { number, asker } => {
+                let life = self.serving.epoch_for(from, asker);
+                self.send(from, NodeMessage::Life { number, life });
+            }
             NodeMessage::Life { number, life } => {
                 let next = self
                     .forwards

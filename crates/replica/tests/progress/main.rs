@@ -120,6 +120,13 @@ fn small_forwarded_writes_succeed_beside_values_of_50_kb_on_slow_links() {
     assert_all_pass([71, 78, 5_036].map(|seed| Plan::draw_uneven(Store::Causal, seed)));
 }
 
+/// The value takes a second on each of two links, so a second copy for the epoch would come too late.
+#[test]
+fn first_large_write_to_a_replica_is_forwarded_once() {
+    let plan = Plan::draw_uneven(Store::Causal, 5_051);
+    assert_all_pass([plan.seed, 0, 1, 2].map(|seed| Plan { seed, ..plan }));
+}
+
 #[test]
 fn overloaded_stores_keep_working_and_recover() {
     assert_all_pass(Store::ALL.map(|store| Plan::new(store, 8, 16_000, Trouble::Writes(15))));

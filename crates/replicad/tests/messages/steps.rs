@@ -271,6 +271,15 @@ fn messages_outcomes_and_errors_keep_their_bytes() {
 }
 
 #[test]
+fn question_for_an_epoch_keeps_its_bytes() {
+    let question = NodeMessage::<RecordCell, RecordWrite>::AskLife {
+        number: 5,
+        asker: 7,
+    };
+    assert_eq!(hex(&question), "0a0507");
+}
+
+#[test]
 fn batch_of_pushes_keeps_its_bytes() {
     let listings = kinds()[0].listings().to_vec();
     let batch = Message::Repairs { listings };

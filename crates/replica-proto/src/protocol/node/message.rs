@@ -39,7 +39,8 @@ pub enum NodeMessage<C, W> {
         /// The client's request, with its timeout set to the time that remains.
         request: Request<W>,
     },
-    /// Rejects a forwarded write that did not carry the replica's current epoch.
+    /// Rejects a forwarded write that did not carry the replica's current epoch, or replies to
+    /// [`NodeMessage::AskLife`].
     ///
     /// The epoch changes when the replica or the forwarding node restarts. The replica has not
     /// executed the write in the current epoch, and cannot tell whether it did so in an earlier
@@ -85,6 +86,14 @@ pub enum NodeMessage<C, W> {
     History(Box<HistoryMessage>),
     /// A message of flow control, which measures a link or asks the receiver to slow down.
     Signal(Signal),
+    /// Asks for a [`NodeMessage::Life`] in place of a large forwarded write, which the receiver would
+    /// reject for lack of its epoch.
+    AskLife {
+        /// The number that the forwarding node assigned to the write.
+        number: u64,
+        /// The boot ID of the forwarding node.
+        asker: u64,
+    },
 }
 
 /// The header of a [`NodeMessage::Replication`].

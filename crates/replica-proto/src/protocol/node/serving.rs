@@ -147,7 +147,7 @@ impl<P: Policy> Serving<P> {
     }
 
     /// Returns the current epoch of `from` if `boot_id` is its known one, or else the next epoch.
-    fn epoch_for(&self, from: NodeId, boot_id: u64) -> u64 {
+    pub(super) fn epoch_for(&self, from: NodeId, boot_id: u64) -> u64 {
         let before = match self.forwarders.get(&from) {
             Some(known) if known.boot_id == boot_id => known.count - 1,
             Some(known) => known.count,

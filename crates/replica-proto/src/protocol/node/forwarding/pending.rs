@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Next;
 use super::avoided::Avoided;
 use crate::api::{Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
-use crate::protocol::node::flow::{Charge, Flow, Peers};
+use crate::protocol::node::flow::{Charge, Flow, Peers, Size};
 use crate::protocol::resending::{Delivery, Resending};
 use crate::protocol::{NodeMessage, Now};
 
@@ -129,13 +129,21 @@ impl<P: Policy> Pending<P> {
         flow.windows.take(&mut self.charge, now_ms);
     }
 
-    /// Builds the message to the current replica, with the remaining time as its timeout.
+    /// Builds the message to the current replica, with the remaining time as its timeout. A large value
+    /// waits for the replica's epoch, because it would otherwise cross the link twice.
     pub(super) fn send(&self, number: u64, boot_id: u64, now: Now) -> Next<P> {
+        let to = self.owners[self.asked];
+        let is_large_write = self.charge.size == Size::Large && self.forwarded.command.is_write();
+        if is_large_write && self.epoch.is_none() {
+            let asker = boot_id;
+            let message = NodeMessage::AskLife { number, asker };
+            return Next::Send { to, message };
+        }
         let mut request = self.forwarded.clone();
         let left_ms = self.deadline_ms.saturating_sub(now.elapsed_ms);
         request.timeout_ms = Some(left_ms);
         Next::Send {
-            to: self.owners[self.asked],
+            to,
             message: NodeMessage::Forward {
                 number,
                 asker: boot_id,

@@ -41,7 +41,7 @@ impl<C, W> NodeMessage<C, W> {
             Self::Signal(signal) => !matches!(signal, Signal::Mark(..)),
             _ => matches!(
                 self,
-                Self::Answer { .. } | Self::Life { .. } | Self::Layout(_)
+                Self::Answer { .. } | Self::AskLife { .. } | Self::Life { .. } | Self::Layout(_)
             ),
         };
         is_reply && self.traffic().is_none()
