@@ -391,6 +391,7 @@ impl<P: Policy> Partition<P> {
             return;
         }
         cx.fetcher.note_connection(node);
+        self.anti_entropy.tails.forget(node);
         if reachable {
             self.greet(node);
         }

@@ -53,6 +53,11 @@ impl Tails {
         }
     }
 
+    /// Forgets the tail for `peer`, which a change of the connection may have lost.
+    pub(crate) fn forget(&mut self, peer: NodeId) {
+        self.0.remove(&peer);
+    }
+
     pub(crate) fn expire(&mut self, now_ms: u64) {
         self.0.retain(|_, (_, until_ms)| now_ms < *until_ms);
     }

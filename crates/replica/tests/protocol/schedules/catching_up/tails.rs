@@ -88,3 +88,16 @@ fn next_chunks_follow_the_tail_unless_it_is_asked_for_twice() {
     let [third, _] = chunks_from(&start);
     assert!(third.starts_with(&tail), "{third:?} after {tail:?}");
 }
+
+#[test]
+fn tail_is_repeated_at_once_after_the_connection_was_lost() {
+    let mut bench = ahead_by(60);
+    ask(&mut bench, C, A, true);
+    let [_, tail] = deliver_without_tail(&mut bench);
+    bench.hint(A, C, false);
+    bench.hint(A, C, true);
+    bench.lose_all();
+    ask(&mut bench, C, A, true);
+    let [next, _] = deliver_without_tail(&mut bench);
+    assert!(!tail.is_empty() && next.starts_with(&tail), "{next:?}");
+}
