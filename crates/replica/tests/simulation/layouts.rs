@@ -118,14 +118,6 @@ fn two_new_replicas_serve_the_requests_that_they_have_forwarded_to_each_other() 
 }
 
 #[test]
-#[ignore = "slow without optimisation: tests/full runs it"]
-fn learner_with_a_chunk_from_a_lost_disk_reports_no_lost_event_as_surviving() {
-    let workload = (System::Majority, Some(Feature::Tables));
-    let report = run_shipped(workload, 375, Campaign::default().actions);
-    assert!(report.counters.incarnations_closed > 0, "{report}");
-}
-
-#[test]
 fn rejoining_leaver_does_not_wait_for_an_owner_without_data() {
     run((System::Siblings, None), 643);
 }
