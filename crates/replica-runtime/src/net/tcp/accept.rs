@@ -23,7 +23,7 @@ use super::protocol::Lane;
 use super::receiving::Receiving;
 use super::seeds;
 use super::shared::{Shared, stopped};
-use super::stream::{Stream, read_frame, unless_dead, write_frame, write_heartbeat};
+use super::stream::{Stream, read_frame, unless_dead, write_frame};
 use crate::cluster::ClusterId;
 use crate::net::descriptors;
 use crate::net::tls::Identity;
@@ -415,7 +415,7 @@ impl Incoming {
             self.replied = now;
             // One reply covers any number of heartbeats. A peer that does not accept it is
             // disconnected.
-            write_heartbeat(&mut self.stream, dead).await?;
+            unless_dead(dead, self.control.write_heartbeat(&mut self.stream)).await?;
         }
         self.lane.lane.give_way().await;
         Ok(())

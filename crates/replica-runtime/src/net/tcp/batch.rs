@@ -28,7 +28,7 @@ impl Batch {
         }
     }
 
-    /// Turns the copied bytes into the last piece. Call it once, after the last frame.
+    /// Turns the copied bytes into the last piece. Call it before the batch is written.
     pub(super) fn seal(&mut self) {
         if !self.copied.is_empty() {
             self.pieces.push_back(self.copied.split().freeze());

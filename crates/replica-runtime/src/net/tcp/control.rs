@@ -2,7 +2,7 @@
 //!
 //! That direction carries no data, so they wait behind none, not even in the kernel.
 
-use bytes::{Buf as _, BytesMut};
+use bytes::BytesMut;
 use replica::NodeId;
 use std::io;
 use std::sync::Mutex;
@@ -31,6 +31,8 @@ pub(super) struct WayBack(Mutex<Option<mpsc::Sender<Frame>>>);
 pub(super) struct Outgoing {
     queue: Option<mpsc::Receiver<Frame>>,
     frames: Vec<Frame>,
+    /// The rest of a cancelled write, which must precede any other bytes.
+    batch: Batch,
 }
 
 /// What arrives on a dialled connection: control frames, and the replies to heartbeats.
@@ -44,8 +46,11 @@ impl WayBack {
             *lock(&self.0) = Some(sender);
             queue
         });
-        let frames = Vec::new();
-        Outgoing { queue, frames }
+        Outgoing {
+            queue,
+            frames: Vec::new(),
+            batch: Batch::default(),
+        }
     }
 
     /// Ends the peer's small lane.
@@ -85,6 +90,7 @@ impl Outgoing {
             return Ok(());
         };
         queue.close();
+        self.write(stream, counters).await?;
         while self.filled().await {
             self.write(stream, counters).await?;
         }
@@ -94,21 +100,30 @@ impl Outgoing {
             .map(drop)
     }
 
+    /// Writes the frames that have been [taken](Self::filled). Cancelling it loses nothing.
     pub(super) async fn write(
         &mut self,
         stream: &mut Stream,
         counters: &PeerCounters,
     ) -> io::Result<()> {
-        let mut batch = Batch::default();
-        let count = self.frames.len() as u64;
-        self.frames.drain(..).for_each(|frame| batch.push(frame));
-        batch.seal();
-        counters.small.frames_sent.fetch_add(count, Relaxed);
-        counters
-            .small
-            .bytes_sent
-            .fetch_add(batch.remaining() as u64, Relaxed);
-        stream.write_all_buf(&mut batch).await?;
+        let counters = &counters.small;
+        for frame in self.frames.drain(..) {
+            counters.frames_sent.fetch_add(1, Relaxed);
+            (counters.bytes_sent).fetch_add(4 + frame.len() as u64, Relaxed);
+            self.batch.push(frame);
+        }
+        self.flush(stream).await
+    }
+
+    /// Writes an empty frame. Cancelling it loses nothing.
+    pub(super) async fn write_heartbeat(&mut self, stream: &mut Stream) -> io::Result<()> {
+        self.batch.push(Frame::default());
+        self.flush(stream).await
+    }
+
+    async fn flush(&mut self, stream: &mut Stream) -> io::Result<()> {
+        self.batch.seal();
+        stream.write_all_buf(&mut self.batch).await?;
         stream.flush().await
     }
 }
@@ -149,5 +164,36 @@ impl Replies {
             }
         }
         Ok(has_reply)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn stop_completes_the_frame_whose_write_it_has_cancelled() {
+        for socket_bytes in [1, 3, 7] {
+            let (near, mut far) = tokio::io::duplex(socket_bytes);
+            let mut stream: Stream = Box::new(near);
+            let counters = PeerCounters::default();
+            let mut outgoing = WayBack::default().open(Lane::Small);
+            let mut frame = Frame::default();
+            frame.push("whole".into());
+            outgoing.frames.push(frame);
+            tokio::select! {
+                biased;
+                _ = outgoing.write(&mut stream, &counters) => panic!("the socket is too small"),
+                () = std::future::ready(()) => {}
+            }
+
+            let read = async move {
+                let mut bytes = Vec::new();
+                far.read_to_end(&mut bytes).await.map(|_| bytes)
+            };
+            let (finished, bytes) = tokio::join!(outgoing.finish(&mut stream, &counters), read);
+            finished.expect("the peer reads");
+            assert_eq!(bytes.expect("the stream ends"), b"\0\0\0\x05whole");
+        }
     }
 }

@@ -78,11 +78,6 @@ pub(super) async fn write_frame(
     stream.flush().await
 }
 
-/// Writes an empty frame. Fails if the peer does not accept it within `dead`.
-pub(super) async fn write_heartbeat(stream: &mut Stream, dead: Duration) -> Result<(), LinkError> {
-    unless_dead(dead, write_frame(stream, &[])).await
-}
-
 /// Awaits a read or a write. Fails if the peer does not let it complete within `dead`.
 pub(super) async fn unless_dead<T>(
     dead: Duration,
