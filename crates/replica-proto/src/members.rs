@@ -114,8 +114,6 @@ pub struct Members {
     /// The round trip to the most distant recent peer.
     round_trip_ms: u64,
     seeds: Vec<Seed>,
-    /// When the latest request to a seed began.
-    asked_seed_ms: Option<u64>,
     syncing: Syncing,
     rivalries: u32,
     random: u64,
@@ -161,7 +159,6 @@ impl Members {
             linked_for: None,
             round_trip_ms: 0,
             seeds: Vec::new(),
-            asked_seed_ms: None,
             syncing: Syncing::default(),
             rivalries: 0,
             random,

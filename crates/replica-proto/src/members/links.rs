@@ -79,8 +79,7 @@ impl Members {
     }
 
     /// Takes the reply of a seed for a first measurement. It has needed one direction of a link.
-    pub(super) fn note_seed_reply(&mut self) {
-        let elapsed_ms = self.asked_seed_ms.map_or(0, |ms| self.now_ms - ms);
+    pub(super) fn note_seed_reply(&mut self, elapsed_ms: u64) {
         let ms = sample_ms(elapsed_ms, OPENING_ROUND_TRIPS / 2);
         self.round_trip_ms = self.round_trip_ms.max(ms);
     }
@@ -102,8 +101,8 @@ impl Members {
         }
     }
 
-    /// Adopts the longest round trip of the links. A longer one of a closed link fades in a minute or
-    /// so, because its peer may be connecting again.
+    /// Adopts the longest round trip of the links. A longer one of a closed link fades by a millisecond
+    /// per tick, because its peer may be connecting again.
     pub(super) fn follow_distance(&mut self, step_ms: u64) {
         let faded_ms = self.round_trip_ms.saturating_sub(step_ms.div_ceil(TICK_MS));
         self.round_trip_ms = self.measured_round_trips().fold(faded_ms, u64::max);

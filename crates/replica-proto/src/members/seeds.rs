@@ -56,17 +56,17 @@ impl Members {
         let seeds = self.seeds.iter_mut().enumerate();
         seeds
             .filter_map(|(seed, it)| it.due_ms.take_if(is_due).and(Some(seed)))
-            .inspect(|_| self.asked_seed_ms = Some(self.now_ms))
             .map(|seed| SeedRequest { seed, addresses })
             .collect()
     }
 
-    /// Records a node that a seed has named, which may be this node.
-    pub fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
+    /// Records a node that a seed has named, which may be this node. Connecting to the seed and asking
+    /// it took `elapsed_ms`.
+    pub fn handle_contact(&mut self, node: NodeId, address: Option<String>, elapsed_ms: u64) {
         self.syncing.latest_sign_ms.get_or_insert(self.now_ms);
         self.syncing.is_own_seed |= node == self.own;
         if !self.list.is_alive(node) {
-            self.note_seed_reply();
+            self.note_seed_reply(elapsed_ms);
             self.syncing.latest_sign_ms = Some(self.now_ms);
             self.contacts.insert(node, (address, self.contact_end_ms()));
         }

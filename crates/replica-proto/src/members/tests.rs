@@ -246,7 +246,7 @@ fn node_founds_a_cluster_only_after_it_has_reached_a_seed_and_waited() {
     let mut first = node(1);
     run_for(&mut first, 60_000);
     assert_eq!(first.source(), Source::Unknown);
-    first.handle_contact(NodeId(1), None);
+    first.handle_contact(NodeId(1), None, 0);
     assert_eq!(first.source(), Source::Unknown);
     run_for(&mut first, 5_000);
     assert!(first.has_synced());
@@ -257,10 +257,10 @@ fn node_founds_no_cluster_while_another_seed_replies_or_if_it_is_no_seed_itself(
     for is_own_seed in [false, true] {
         let mut new = node(1);
         if is_own_seed {
-            new.handle_contact(NodeId(1), None);
+            new.handle_contact(NodeId(1), None, 0);
         }
         for _ in 0..20 {
-            new.handle_contact(NodeId(2), None);
+            new.handle_contact(NodeId(2), None, 0);
             run_for(&mut new, 1_000);
             assert_eq!(new.source(), Source::Unknown);
         }
@@ -273,7 +273,7 @@ fn node_founds_no_cluster_while_another_seed_replies_or_if_it_is_no_seed_itself(
 fn new_nodes_stay_linked_to_a_seed_that_loads_its_data() {
     let (mut new, mut other) = (node(1), node(2));
     connect(&mut new, &mut other);
-    new.handle_contact(NodeId(3), None);
+    new.handle_contact(NodeId(3), None, 0);
     new.handle_opened(NodeId(3));
     run_for(&mut new, 30_000);
     assert!(new.dialled().contains(&(NodeId(3), None)));
@@ -287,7 +287,7 @@ fn first_node_founds_the_cluster_after_a_short_visit() {
         if has_synced {
             visitor.set_synced();
         }
-        first.handle_contact(NodeId(1), None);
+        first.handle_contact(NodeId(1), None, 0);
         connect(&mut first, &mut visitor);
         visitor.leave();
         exchange(&mut first, &mut visitor);

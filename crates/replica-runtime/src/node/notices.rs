@@ -56,7 +56,8 @@ pub(super) enum Event {
     Received(NodeId, Notice),
     Connected(NodeId),
     Locate(NodeId, oneshot::Sender<String>),
-    Seed(Seed),
+    /// A seed's reply, and the milliseconds that it took.
+    Seed(Seed, u64),
     /// The request to the seed at this position has ended, and why no address has replied.
     SeedEnd(usize, Option<SeedError>),
     /// The seed with this name has refused the node for this reason.
@@ -252,9 +253,9 @@ impl Task {
                 }
                 self.feeds.ask(peer, &self.outbox);
             }
-            Event::Seed(seed) => {
+            Event::Seed(seed, elapsed_ms) => {
                 if let Some(gossip) = &mut self.gossip {
-                    gossip.handle_seed(host, seed);
+                    gossip.handle_seed(host, seed, elapsed_ms);
                 }
             }
             Event::SeedEnd(seed, trouble) => {

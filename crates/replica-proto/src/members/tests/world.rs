@@ -230,10 +230,10 @@ impl World {
             .asking
             .take_if(|it| it.0 <= self.now_ms)
         {
-            let contact = seed.map(|seed| (self.id(seed), seed.to_string()));
+            let contact = seed.map(|seed| (seed, self.id(seed), self.round_trip_ms(index, seed)));
             let members = &mut self.processes[index].members;
-            if let Some((id, address)) = contact {
-                members.handle_contact(id, Some(address));
+            if let Some((seed, id, round_trip_ms)) = contact {
+                members.handle_contact(id, Some(seed.to_string()), 4 * round_trip_ms);
             }
             members.handle_seed_end(0);
         }

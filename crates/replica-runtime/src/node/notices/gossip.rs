@@ -90,7 +90,7 @@ impl Gossip {
         let names = seeds.as_ref().map_or(0, |it| it.seeds.names.len());
         members.set_seeds(names);
         if host.peers().is_empty() && names == 0 {
-            members.handle_contact(own, None);
+            members.handle_contact(own, None, 0);
         }
         let mut gossip = Self {
             members,
@@ -144,7 +144,7 @@ impl Gossip {
         }
     }
 
-    pub(super) fn handle_seed(&mut self, host: &Host, seed: Seed) {
+    pub(super) fn handle_seed(&mut self, host: &Host, seed: Seed, elapsed_ms: u64) {
         if seed.twin == Some(self.members.own()) {
             self.rename();
         } else if seed.twin.is_none() {
@@ -152,7 +152,8 @@ impl Gossip {
             if self.latest_seed.is_some() {
                 self.refusal = None;
             }
-            self.members.handle_contact(seed.node, Some(seed.address));
+            self.members
+                .handle_contact(seed.node, Some(seed.address), elapsed_ms);
             self.dial(host);
         }
     }

@@ -3,6 +3,7 @@
 use replica_proto::members::SeedRequest;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::Event;
 use crate::net::tcp::{Finder, SeedError};
@@ -72,6 +73,7 @@ async fn ask(
 ) -> Result<(), SeedError> {
     let mut addresses = finder.resolve(name).await?;
     addresses.sort_by_cached_key(|_| random());
+    let start = Instant::now();
     let mut asked = JoinSet::new();
     for address in addresses.into_iter().take(count) {
         let finder = finder.clone();
@@ -81,7 +83,10 @@ async fn ask(
     let mut has_replied = false;
     while let Some(Ok(result)) = asked.join_next().await {
         match result {
-            Ok(seed) => has_replied = events.send(Event::Seed(seed)).await.is_ok(),
+            Ok(seed) => {
+                let elapsed_ms = start.elapsed().as_millis() as u64;
+                has_replied = events.send(Event::Seed(seed, elapsed_ms)).await.is_ok();
+            }
             Err(SeedError::Refused(cause)) => {
                 let _has_stopped = events
                     .send(Event::Refusal(name.into(), cause.clone()))
