@@ -359,10 +359,15 @@ impl<P: Policy> Forwards<P> {
                 continue;
             }
             let replica = pending.owners[pending.asked];
-            let mut delivery = unacknowledged.delivery(replica, pending.resending.sent_ms);
-            if flow.links.has_dropped(replica, pending.resending.sent_ms) {
+            let sent_ms = pending.resending.sent_ms;
+            let mut delivery = unacknowledged.delivery(replica, sent_ms);
+            // Neither a dropped message nor a question for the epoch waits in a queue.
+            if pending.asks_for_epoch()
+                || flow
+                    .links
+                    .has_dropped(replica, pending.charge.size, sent_ms)
+            {
                 pending.is_cut = true;
-                pending.resending.sent_ms = now_ms;
                 delivery = Delivery::Unknown;
             }
             let is_write = pending.forwarded.command.is_write();
@@ -376,6 +381,7 @@ impl<P: Policy> Forwards<P> {
                 continue;
             }
             pending.is_cut = false;
+            pending.resending.sent_ms = now_ms;
             self.sent_again += 1;
             next.push(pending.send(*number, self.boot_id, now));
         }

@@ -93,11 +93,11 @@ impl Lane {
     }
 
     pub(super) fn hold(&mut self, traffic: Traffic, message: Parked, bytes: usize, now_ms: u64) {
-        let held = &mut self.held[traffic as usize];
         // A span empties about one room, so further bytes would be dropped anyway.
-        if held.bytes > 4 * MOST_BYTES {
-            *held = Held::default();
+        if self.held[traffic as usize].bytes > 4 * MOST_BYTES {
+            self.drop_all(traffic);
         }
+        let held = &mut self.held[traffic as usize];
         held.bytes += bytes;
         held.messages.push_back((message, bytes, now_ms));
     }
@@ -123,16 +123,20 @@ impl Lane {
     ///
     /// Dropping only the oldest would leave the peer with many small gaps in its causal context.
     pub(super) fn drop_held(&mut self, before_ms: u64) {
-        let awaited = &self.held[Traffic::Awaited as usize].messages;
-        if let Some((first, last)) = awaited.front().zip(awaited.back())
-            && first.2 < before_ms
+        for traffic in [Traffic::Awaited, Traffic::Push] {
+            let oldest = self.held[traffic as usize].messages.front();
+            if oldest.is_some_and(|it| it.2 < before_ms) {
+                self.drop_all(traffic);
+            }
+        }
+    }
+
+    fn drop_all(&mut self, traffic: Traffic) {
+        let messages = std::mem::take(&mut self.held[traffic as usize]).messages;
+        if traffic == Traffic::Awaited
+            && let Some((first, last)) = messages.front().zip(messages.back())
         {
             self.dropped_ms = first.2..last.2 + 1;
-        }
-        for held in &mut self.held {
-            if held.messages.front().is_some_and(|it| it.2 < before_ms) {
-                *held = Held::default();
-            }
         }
     }
 

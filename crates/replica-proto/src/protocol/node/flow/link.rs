@@ -115,8 +115,8 @@ impl Link {
         self.lanes.iter_mut().for_each(|it| it.drop_held(before_ms));
     }
 
-    pub(super) fn has_dropped(&self, sent_ms: u64) -> bool {
-        self.lanes.iter().any(|it| it.dropped_ms.contains(&sent_ms))
+    pub(super) fn has_dropped(&self, size: Size, sent_ms: u64) -> bool {
+        self.lanes[size as usize].dropped_ms.contains(&sent_ms)
     }
 
     pub(super) fn mark_if_due(&mut self, size: Size, is_last: bool, now_ms: u64) -> Option<Signal> {

@@ -168,8 +168,9 @@ impl Links {
     }
 
     /// Returns whether an awaited message to `peer` from `sent_ms` was dropped for lack of room.
-    pub(crate) fn has_dropped(&self, peer: NodeId, sent_ms: u64) -> bool {
-        self.get(peer).is_some_and(|it| it.has_dropped(sent_ms))
+    pub(crate) fn has_dropped(&self, peer: NodeId, size: Size, sent_ms: u64) -> bool {
+        self.get(peer)
+            .is_some_and(|it| it.has_dropped(size, sent_ms))
     }
 
     /// Records that a request to `peer` would meet a queue.

@@ -129,12 +129,15 @@ impl<P: Policy> Pending<P> {
         flow.windows.take(&mut self.charge, now_ms);
     }
 
-    /// Builds the message to the current replica, with the remaining time as its timeout. A large value
-    /// waits for the replica's epoch, because it would otherwise cross the link twice.
+    /// Returns whether a large value waits for the replica's epoch. It would otherwise cross the link twice.
+    pub(super) fn asks_for_epoch(&self) -> bool {
+        self.epoch.is_none() && self.charge.size == Size::Large && self.forwarded.command.is_write()
+    }
+
+    /// Builds the message to the current replica, with the remaining time as its timeout.
     pub(super) fn send(&self, number: u64, boot_id: u64, now: Now) -> Next<P> {
         let to = self.owners[self.asked];
-        let is_large_write = self.charge.size == Size::Large && self.forwarded.command.is_write();
-        if is_large_write && self.epoch.is_none() {
+        if self.asks_for_epoch() {
             let asker = boot_id;
             let message = NodeMessage::AskLife { number, asker };
             return Next::Send { to, message };

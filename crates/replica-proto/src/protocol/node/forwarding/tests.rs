@@ -460,3 +460,20 @@ fn congestion_postpones_a_copy_unless_the_connection_has_changed() {
         assert_eq!(copies.len(), usize::from(is_cut));
     }
 }
+
+#[test]
+fn large_value_is_sent_only_with_an_epoch_even_if_the_first_question_is_lost() {
+    let is_question = |next: &Next<Lww>| matches!(next, Next::Send { to, message: NodeMessage::AskLife { .. } } if *to == OWNERS[0]);
+    for bytes in [20_000, 1 << 20] {
+        let mut forwards = Forwarder::new(0);
+        let put = Command::put(Bytes::from_static(b"k"), vec![0; bytes].into());
+        let first = ask(&mut forwards, 1, Request::new(put, Level::One));
+        assert!(first.as_ref().is_some_and(is_question));
+
+        forwards.flow.links.note_busy(OWNERS[0], 600);
+        let again = forwards.expire(&Unacknowledged::default(), at(600));
+        assert!(again.len() == 1 && is_question(&again[0]));
+        let (to, _, epoch, _) = sent(forwards.note_epoch(OWNERS[0], 0, 9, at(610)));
+        assert_eq!((to, epoch), (OWNERS[0], Some(9)));
+    }
+}
