@@ -381,6 +381,7 @@ impl<P: Policy> Partition<P> {
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         let cx = &mut self.cx;
         cx.now = now;
+        self.anti_entropy.tails.forget(node);
         let is_changed_peer = cx.members.set_reachable(&cx.config, node, reachable);
         // Sloppy requests also wait for nodes that are not replicas.
         let is_awaited = is_changed_peer || cx.config.clock == ClockKind::Caller;
@@ -391,7 +392,6 @@ impl<P: Policy> Partition<P> {
             return;
         }
         cx.fetcher.note_connection(node);
-        self.anti_entropy.tails.forget(node);
         if reachable {
             self.greet(node);
         }

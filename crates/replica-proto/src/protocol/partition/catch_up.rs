@@ -100,7 +100,9 @@ impl<P: Policy> Partition<P> {
         let end = tails::end_of(parts.len(), parts.last().is_some_and(|it| it.is_full));
         if end + 1 < parts.len() {
             let events = parts[end + 1..].iter().flat_map(Part::events);
-            self.keep_tail(from, Tail::Events(events.collect()));
+            self.anti_entropy
+                .tails
+                .insert(from, Tail::Events(events.collect()));
         }
         for (index, part) in parts.into_iter().enumerate() {
             let reply = self.answer_with(origin, life, part.listings, part.extent, index != end);
@@ -191,7 +193,9 @@ impl<P: Policy> Partition<P> {
         }
         let end = tails::end_of(chunks.len(), next.is_some());
         if let Some(((first, _), next)) = chunks.get(end + 1).zip(next) {
-            self.keep_tail(to, Tail::Keys(first.clone()..next));
+            self.anti_entropy
+                .tails
+                .insert(to, Tail::Keys(first.clone()..next));
         }
         for (index, (from, chunk)) in chunks.into_iter().enumerate() {
             let message = Message::TransferAnswer {
@@ -203,11 +207,6 @@ impl<P: Policy> Partition<P> {
             };
             self.cx.send(to, message);
         }
-    }
-
-    fn keep_tail(&mut self, peer: NodeId, tail: Tail) {
-        let until_ms = self.cx.now.elapsed_ms + self.cx.config.request_timeout_ms;
-        self.anti_entropy.tails.insert(peer, tail, until_ms);
     }
 
     /// Step 6: joins the chunk from `cut` up to `next`, and requests the following ones if it

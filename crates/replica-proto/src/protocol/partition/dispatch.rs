@@ -229,7 +229,6 @@ impl<P: Policy> Partition<P> {
     pub(super) fn tick(&mut self) {
         self.switch.forget_old(&self.cx.config, self.cx.now);
         self.anti_entropy.index.tick(&self.cx);
-        self.anti_entropy.tails.expire(self.cx.now.elapsed_ms);
         if !self.lifecycle.is_ready() {
             return self.tick_without_serving();
         }

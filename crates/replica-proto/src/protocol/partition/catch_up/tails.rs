@@ -21,9 +21,9 @@ pub(super) enum Tail {
     Keys(Range<Cut<Bytes>>),
 }
 
-/// The tail of the latest reply to each peer, and until when it may be on its way.
+/// The tail of the latest reply to each peer. It has no time limit, because a slow link can take any time.
 #[derive(Debug, Default)]
-pub(crate) struct Tails(BTreeMap<NodeId, (Tail, u64)>);
+pub(crate) struct Tails(BTreeMap<NodeId, Tail>);
 
 /// Returns the position of the message that ends a reply of `count` messages. If the peer `lacks_more`,
 /// about a third of them follow as the tail.
@@ -33,14 +33,14 @@ pub(super) const fn end_of(count: usize, lacks_more: bool) -> usize {
 }
 
 impl Tails {
-    pub(super) fn insert(&mut self, peer: NodeId, tail: Tail, until_ms: u64) {
-        self.0.insert(peer, (tail, until_ms));
+    pub(super) fn insert(&mut self, peer: NodeId, tail: Tail) {
+        self.0.insert(peer, tail);
     }
 
     /// Takes the events that are on their way to `peer`.
     pub(super) fn take_events(&mut self, peer: NodeId) -> CausalContext {
         match self.0.remove(&peer) {
-            Some((Tail::Events(events), _)) => events,
+            Some(Tail::Events(events)) => events,
             _ => CausalContext::default(),
         }
     }
@@ -48,7 +48,7 @@ impl Tails {
     /// Returns where the chunks for `peer` go on, now that it asks for those from `start`.
     pub(super) fn take_start(&mut self, peer: NodeId, start: &Cut<Bytes>) -> Cut<Bytes> {
         match self.0.remove(&peer) {
-            Some((Tail::Keys(keys), _)) if keys.contains(start) => keys.end,
+            Some(Tail::Keys(keys)) if keys.contains(start) => keys.end,
             _ => start.clone(),
         }
     }
@@ -56,9 +56,5 @@ impl Tails {
     /// Forgets the tail for `peer`, which a change of the connection may have lost.
     pub(crate) fn forget(&mut self, peer: NodeId) {
         self.0.remove(&peer);
-    }
-
-    pub(crate) fn expire(&mut self, now_ms: u64) {
-        self.0.retain(|_, (_, until_ms)| now_ms < *until_ms);
     }
 }
