@@ -73,6 +73,9 @@ impl<P: Policy> Node<P> {
 
         let limit = self.window.room.limit(rule, now_ms);
         let share = (limit / MOST_PARTS.min(requests + waiting.len())).max(LEAST_REQUEST_BYTES);
+        // The least room must not let a slow link with small chunks ask for several.
+        let arrived = self.window.room.acknowledged(rule, now_ms);
+        let share = share.min(arrived.max(self.config.chunk_bytes));
         waiting.sort_unstable();
         for (_, id) in waiting {
             // A second request keeps the link busy while a reply is joined, or its source is silent.
