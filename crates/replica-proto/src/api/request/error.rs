@@ -281,6 +281,8 @@ pub enum RequestError {
     },
     /// The request timed out, although enough replicas appeared to be reachable. A write may still
     /// take effect, as with [`NoMajority`](Self::NoMajority).
+    ///
+    /// An overloaded node also fails a request early, and without effect, if it could not start in time.
     #[doc(alias = "timeout")]
     #[error(
         "the deadline has passed: {}{}",
