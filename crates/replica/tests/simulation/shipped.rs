@@ -56,8 +56,8 @@ fn many_seeds_of_every_store_pass_and_take_its_paths() {
             // A gossip seed has many more nodes, and takes as long as eight others.
             System::Gossip => 20,
             // Few of their seeds lose or roll back a disk during a request.
-            System::Causal | System::Timestamped => 250,
-            System::Linearizable => 500,
+            System::Timestamped => 250,
+            System::Causal | System::Linearizable => 500,
             _ => 150,
         };
         let mut missing = run_seeds(system, 0..end).missing(system);
