@@ -34,8 +34,8 @@ pub(super) struct Lane {
     /// The bytes of the requests that have started since the node last took its outputs.
     pub(super) reserved: usize,
     held: [Held; 2],
-    /// The times at which the awaited messages of the latest drop were produced.
-    pub(super) dropped_ms: Range<u64>,
+    /// When the awaited messages of the latest drops were produced. A timeout has four spans.
+    pub(super) dropped_ms: [Range<u64>; 4],
     /// The time and the delay of the latest acknowledgement of any bytes.
     latest: Option<(u64, u64)>,
     /// The delay of that acknowledgement, or of a later reply to a forwarded request.
@@ -136,7 +136,8 @@ impl Lane {
         if traffic == Traffic::Awaited
             && let Some((first, last)) = messages.front().zip(messages.back())
         {
-            self.dropped_ms = first.2..last.2 + 1;
+            self.dropped_ms.rotate_right(1);
+            self.dropped_ms[0] = first.2..last.2 + 1;
         }
     }
 

@@ -116,7 +116,8 @@ impl Link {
     }
 
     pub(super) fn has_dropped(&self, size: Size, sent_ms: u64) -> bool {
-        self.lanes[size as usize].dropped_ms.contains(&sent_ms)
+        let drops = &self.lanes[size as usize].dropped_ms;
+        drops.iter().any(|times| times.contains(&sent_ms))
     }
 
     pub(super) fn mark_if_due(&mut self, size: Size, is_last: bool, now_ms: u64) -> Option<Signal> {
