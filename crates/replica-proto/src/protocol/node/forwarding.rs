@@ -374,7 +374,7 @@ impl<P: Policy> Forwards<P> {
             if pending.is_copy_useless(delivery, &self.avoided, flow, now_ms) {
                 continue;
             } else if !is_write || pending.become_retry() {
-                pending.is_doubtful |= is_write;
+                pending.is_doubtful |= is_write && !pending.asks_for_epoch();
                 pending.refusals = 0;
                 pending.ask_next(&self.epochs, &self.avoided, flow, now.elapsed_ms);
             } else if delivery != Delivery::Unknown {
