@@ -127,6 +127,12 @@ fn first_large_write_to_a_replica_is_forwarded_once() {
     assert_all_pass([plan.seed, 0, 1, 2].map(|seed| Plan { seed, ..plan }));
 }
 
+/// The slow node's write loses to a plain one, and its next event meets a fence.
+#[test]
+fn slow_write_ends_in_three_rounds_beside_both_plain_and_atomic_writers() {
+    assert_all_pass([Plan::draw_uneven(Store::Majority, 7_199)]);
+}
+
 #[test]
 fn overloaded_stores_keep_working_and_recover() {
     assert_all_pass(Store::ALL.map(|store| Plan::new(store, 8, 16_000, Trouble::Writes(15))));

@@ -243,6 +243,10 @@ impl<P: Policy> Jobs<P> {
         {
             self.wake_at(now_ms);
         }
+        // A write that has lost to another has used up its first round too.
+        if P::OFFERS_ATOMIC && matches!(verdict, Message::Superseded { .. }) {
+            self.note_refusal(key, writer, &cx.config, now_ms);
+        }
         cx.send(writer, verdict);
     }
 
