@@ -130,7 +130,21 @@ fn first_large_write_to_a_replica_is_forwarded_once() {
 /// The slow node's write loses to a plain one, and its next event meets a fence.
 #[test]
 fn slow_write_ends_in_three_rounds_beside_both_plain_and_atomic_writers() {
-    assert_all_pass([Plan::draw_uneven(Store::Majority, 7_199)]);
+    let seeds = [7_038, 7_199, 7_447, 15_089, 16_765];
+    assert_all_pass(seeds.map(|seed| Plan::draw_uneven(Store::Majority, seed)));
+}
+
+/// Both plain writers would take the same Lamport timestamp.
+#[test]
+fn linearizable_write_is_not_preempted_beside_both_plain_and_atomic_writers() {
+    let seeds = [9_124, 10_378, 16_349];
+    assert_all_pass(seeds.map(|seed| Plan::draw_uneven(Store::Majority, seed)));
+}
+
+#[test]
+fn slow_ballot_completes_beside_plain_writers_and_faster_ballots() {
+    let seeds = [9_102, 16_274, 43_989, 44_757];
+    assert_all_pass(seeds.map(|seed| Plan::draw_uneven(Store::Majority, seed)));
 }
 
 #[test]

@@ -201,13 +201,14 @@ impl<P: Policy> Coordinator<P> {
     pub(crate) fn note_withdrawn(&mut self, cx: &mut Context<P>, ballot: &Ballot) {
         let waiting = cx.fences.log.withdraw(ballot);
         self.jobs.answer_waiting(cx, &ballot.0, waiting);
-        self.jobs.yield_if_overtaken(cx, &ballot.0, ballot.1);
+        self.jobs
+            .yield_if_overtaken(cx, &ballot.0, (ballot.1, node_of(ballot.2)));
         self.review_writes(cx, &ballot.0, cx.local.id());
     }
 
     /// Ends the waits for `key`, which the write-back of `from` has freed.
     pub(crate) fn pass_turn(&mut self, cx: &mut Context<P>, key: &Bytes, from: NodeId) {
-        self.jobs.yielding.end(key);
+        self.jobs.yielding.end(key, from);
         if let Some(queue) = self.jobs.get_mut(key).filter(|_| from != cx.config.node) {
             let turn_ms = cx.response_time.turn_ms(&cx.config);
             queue.turns.end_other(from, cx.now.elapsed_ms, turn_ms);

@@ -17,10 +17,12 @@ use std::sync::Arc;
 
 use super::read::{Query, send_state};
 use super::sessions;
-use super::state::{Executed, Job, Jobs};
+use super::state::{Attempted, Executed, Job, Jobs};
 use super::verdicts::judge_below_fence;
 use super::write::reply_written;
-use crate::api::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict, node_of};
+use crate::api::{
+    ClockKind, Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict, node_of,
+};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::Waiter;
 use crate::protocol::partition::clock_skew;
@@ -58,7 +60,7 @@ impl<P: Policy> Jobs<P> {
         }
         let held = cx.local.time_of(key);
         let above = above.max(held).max(reported).max(cx.fences.bound(key));
-        match cx.local.tick(above, cx.now) {
+        match cx.local.tick(before_own_slot(cx, above, 0), cx.now) {
             Ok(ballot) => {
                 cx.fences.promise(key, Fence::unreserved(ballot, owner));
                 cx.fences.open(ballot);
@@ -112,7 +114,12 @@ impl<P: Policy> Jobs<P> {
             return send_state(cx, from, query, None);
         }
         if is_acceptable {
-            self.note_refusal(key, from, &cx.config, cx.now.elapsed_ms);
+            self.note_refusal(
+                key,
+                (from, Attempted::Ballot),
+                &cx.config,
+                cx.now.elapsed_ms,
+            );
         }
         let refusal = Message::Refused {
             read: query.read,
@@ -219,9 +226,12 @@ impl<P: Policy> Jobs<P> {
         for index in changed.into_iter().rev() {
             self.fail(cx, key, index, RequestError::Preempted);
         }
+        // The writes that have overtaken a ballot now yield, and a long pause would waste that.
+        let ballot = self.round(key).and_then(|round| round.ballot);
+        let is_overtaken = ballot.is_some_and(|it| cx.local.time_of(key) >= it);
         self.end_round(cx, key);
         if let Some(queue) = self.get_mut(key) {
-            queue.refusals += 1;
+            queue.refusals += u32::from(!is_overtaken);
         }
         self.pause(cx, key);
     }
@@ -235,17 +245,19 @@ impl<P: Policy> Jobs<P> {
         verdict: Message<P::Cell>,
     ) {
         let now_ms = cx.now.elapsed_ms;
-        if matches!(verdict, Message::Fenced { .. }) {
-            self.note_refusal(key, writer, &cx.config, now_ms);
-        } else if self
-            .get_mut(key)
-            .is_some_and(|it| it.turns.note_success(writer))
+        let is_fenced = matches!(verdict, Message::Fenced { .. });
+        if !is_fenced
+            && self
+                .get_mut(key)
+                .is_some_and(|it| it.turns.note_success(writer))
         {
             self.wake_at(now_ms);
         }
-        // A write that has lost to another has used up its first round too.
-        if P::OFFERS_ATOMIC && matches!(verdict, Message::Superseded { .. }) {
-            self.note_refusal(key, writer, &cx.config, now_ms);
+        // Beside ballots, a write that has lost to another has used up its first round too.
+        if is_fenced
+            || matches!(verdict, Message::Superseded { .. }) && cx.fences.of_key(key).is_some()
+        {
+            self.note_refusal(key, (writer, Attempted::Write), &cx.config, now_ms);
         }
         cx.send(writer, verdict);
     }
@@ -304,6 +316,24 @@ impl<P: Policy> Jobs<P> {
         queue.paused_until_ms = until_ms;
         self.wake_at(until_ms);
     }
+}
+
+/// Raises `above` until the next Lamport timestamp is one that no other replica takes, and then by
+/// `skipped` such timestamps. A hybrid clock has a slot of its own.
+///
+/// A replica cannot tell whether a ballot has skipped a write whose timestamp ties with another.
+pub(super) fn before_own_slot<P: Policy>(
+    cx: &Context<P>,
+    above: Timestamp,
+    skipped: u64,
+) -> Timestamp {
+    if cx.config.clock != ClockKind::Lamport {
+        return above;
+    }
+    let slots = cx.peers().all().count() as u64 + 1;
+    let own = cx.peers().all().filter(|it| *it < cx.config.node).count() as u64;
+    let last = above.max(cx.local.clock().last()).0;
+    Timestamp(last.saturating_add((own + slots - last % slots) % slots + skipped * slots))
 }
 
 /// Sends a round's event to the rivals that are leaving the partition. They get no write-back, and

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use crdt::causal::Dot;
 use crdt::{ReplicaId, Timestamp};
 
-use super::ballots::PATIENCE_DIVISOR;
+use super::ballots::{PATIENCE_DIVISOR, before_own_slot};
 use super::ordering::needed_for_order;
 use super::state::{Attempt, Coordinator, EventStatus, Job, Objection, Writes};
 use super::verdicts::{fate, is_live};
@@ -144,6 +144,10 @@ impl<P: Policy> Writes<P> {
         let lost = lost.dot;
         let mut write = write.clone();
         write.above = write.above.max(above);
+        if cx.fences.of_key(&write.key).is_some() {
+            // A ballot may have begun since the replies.
+            write.above = before_own_slot(cx, write.above, 1);
+        }
         match self.issue(cx, &write, 2) {
             Ok(issued) => {
                 cx.counters.writes_minted_again += 1;

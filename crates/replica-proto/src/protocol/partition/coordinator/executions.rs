@@ -8,7 +8,7 @@ use super::expiry::removes_expired;
 use super::limits::{check_reachable, replicas_needed};
 use super::sessions;
 use super::state::{Executed, Job, Jobs, Purpose, Round, Timer, Writes};
-use crate::api::{Floor, Level, Met, Mode, Policy, RequestError};
+use crate::api::{Floor, Level, Met, Mode, NodeId, Policy, RequestError};
 use crate::protocol::partition::context::Context;
 
 /// What the first operation of a queue does next.
@@ -115,7 +115,7 @@ impl<P: Policy> Jobs<P> {
         let round = self.get_mut(key).and_then(|queue| queue.round.take());
         if let Some(ballot) = round.and_then(|round| round.ballot) {
             self.withdraw(cx, key, ballot);
-            self.yield_if_overtaken(cx, key, ballot);
+            self.yield_if_overtaken(cx, key, (ballot, cx.config.node));
             // The caller may be aborting all requests, so its own writes go on from the timer.
             self.wake_at(cx.now.elapsed_ms);
         }
@@ -141,12 +141,17 @@ impl<P: Policy> Jobs<P> {
         cx.reply(job.request, Err(error));
     }
 
-    /// Lets plain writes wait for the next ballot, if one has overtaken the withdrawn `ballot`.
-    pub(super) fn yield_if_overtaken(&mut self, cx: &Context<P>, key: &Bytes, ballot: Timestamp) {
+    /// Lets plain writes wait for the next ballot of `owner`, if one has overtaken its withdrawn `ballot`.
+    pub(super) fn yield_if_overtaken(
+        &mut self,
+        cx: &Context<P>,
+        key: &Bytes,
+        (ballot, owner): (Timestamp, NodeId),
+    ) {
         if cx.local.time_of(key) >= ballot {
             let least_ms = cx.response_time.resend_after_ms(&cx.config);
             self.yielding
-                .begin(key, least_ms, &cx.config, cx.now.elapsed_ms);
+                .begin((key, owner), least_ms, &cx.config, cx.now.elapsed_ms);
         }
     }
 }

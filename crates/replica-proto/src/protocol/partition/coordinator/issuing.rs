@@ -3,8 +3,9 @@
 use crdt::causal::DotStore as _;
 use std::sync::Arc;
 
+use super::ballots::before_own_slot;
 use super::state::{Attempt, EventStatus, Issued, NewWrite, Writes};
-use crate::api::{Policy, RequestError};
+use crate::api::{Level, Policy, RequestError};
 use crate::protocol::partition::clock_skew;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::LocalWrite;
@@ -23,12 +24,18 @@ impl<P: Policy> Writes<P> {
         if P::EXPIRES && !P::BY_TIME {
             clock_skew::check_deadline(cx, key)?;
         }
+        // This node confirms its own event, so the event must be above its own fence.
+        let mut above = write.above.max(cx.fences.bound(key));
+        if P::OFFERS_ATOMIC
+            && (write.level == Level::Linearizable || cx.fences.of_key(key).is_some())
+        {
+            above = before_own_slot(cx, above, 0);
+        }
         let local = LocalWrite {
             key,
             write: &write.write,
             context: write.context.clone(),
-            // This node confirms its own event, so the event must be above its own fence.
-            above: write.above.max(cx.fences.bound(key)),
+            above,
             needs_event: write.operation.is_some() || (needed > 1 && !write.is_stored),
         };
         let applied = cx.local.write(local, &cx.config, cx.now)?;

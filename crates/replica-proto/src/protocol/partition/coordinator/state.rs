@@ -26,6 +26,7 @@ pub(super) use pending_writes::{Completed, PendingWrites};
 pub(super) use requests::{Job, NewWrite, PendingWrite, Reader};
 pub(super) use retry::{Resolution, Retry, has_arrived};
 pub(super) use timer::Timer;
+pub(super) use turns::Attempted;
 pub(super) use write_back::WriteBack;
 
 /// The requests in flight at this node, and the idempotency keys that the node remembers.

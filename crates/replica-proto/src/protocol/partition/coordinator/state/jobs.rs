@@ -5,7 +5,7 @@ use crdt::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::requests::Job;
-use super::turns::{MAX_CONTENDED_KEYS, Turns, Yielding};
+use super::turns::{Attempted, MAX_CONTENDED_KEYS, Turns, Yielding};
 use crate::api::{Config, NodeId, Policy, RequestId};
 
 /// The queues of all keys that have operations.
@@ -160,14 +160,20 @@ impl<P: Policy> Jobs<P> {
         Some((job, result))
     }
 
-    /// Records that this replica has refused a ballot or a write of `node`.
-    pub(crate) fn note_refusal(&mut self, key: &Bytes, node: NodeId, config: &Config, now_ms: u64) {
+    /// Records that this replica has refused a node's ballot or write.
+    pub(crate) fn note_refusal(
+        &mut self,
+        key: &Bytes,
+        attempt: (NodeId, Attempted),
+        config: &Config,
+        now_ms: u64,
+    ) {
         // A client that pauses between its operations has no queue most of the time.
         if self.queues.len() >= MAX_CONTENDED_KEYS && !self.queues.contains_key(key) {
             return;
         }
         let turns = &mut self.queues.entry(key.clone()).or_default().turns;
-        turns.note_refusal(node, config, now_ms);
+        turns.note_refusal(attempt, config, now_ms);
         self.remove_if_idle(key, now_ms);
     }
 

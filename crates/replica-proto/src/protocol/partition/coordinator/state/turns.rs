@@ -41,13 +41,20 @@ impl Debt {
     }
 }
 
+/// What a replica has refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Attempted {
+    Ballot,
+    Write,
+}
+
 /// A node whose ballot or write this replica has refused.
 #[derive(Debug)]
 struct Refused {
     node: NodeId,
     debt: Debt,
-    /// Whether this node has completed a round since. It waits only then, so no two nodes wait for
-    /// each other.
+    /// Whether this node has completed a round since. It waits for a ballot only then, so no two
+    /// coordinators wait for each other.
     is_passed: bool,
 }
 
@@ -68,10 +75,17 @@ pub(crate) struct Turns {
 
 impl Turns {
     /// Records that a ballot or a write of `node` has come too late.
-    pub(crate) fn note_refusal(&mut self, node: NodeId, config: &Config, now_ms: u64) {
+    pub(crate) fn note_refusal(
+        &mut self,
+        (node, attempted): (NodeId, Attempted),
+        config: &Config,
+        now_ms: u64,
+    ) {
         self.refused.retain(|it| now_ms < it.debt.end_ms);
         match self.refused.iter_mut().find(|it| it.node == node) {
-            Some(refused) if refused.is_passed => refused.debt.renew(0, now_ms),
+            Some(refused) if refused.is_passed || attempted == Attempted::Write => {
+                refused.debt.renew(0, now_ms)
+            }
             Some(_) => {}
             None => self.refused.push(Refused {
                 node,
@@ -134,35 +148,56 @@ impl Turns {
 }
 
 /// The keys on which a write has overtaken a ballot. New plain writes of such a key wait for the
-/// next write-back, because a stream of them would overtake every ballot.
+/// write-back of that ballot's coordinator, because a stream of them would overtake every ballot.
 #[derive(Debug, Default)]
 pub(crate) struct Yielding {
-    debts: BTreeMap<Bytes, Debt>,
+    debts: BTreeMap<Bytes, (Debt, SmallVec<[NodeId; 4]>)>,
     has_released: bool,
 }
 
 impl Yielding {
-    /// Makes the writes of `key` wait for `least_ms`, or longer if they have done so in vain.
-    pub(crate) fn begin(&mut self, key: &Bytes, least_ms: u64, config: &Config, now_ms: u64) {
-        if let Some(debt) = self.debts.get_mut(key).filter(|it| now_ms < it.end_ms) {
+    /// Makes the writes of `key` wait for `node`: for `least_ms`, or longer if they have done so in vain.
+    pub(crate) fn begin(
+        &mut self,
+        (key, node): (&Bytes, NodeId),
+        least_ms: u64,
+        config: &Config,
+        now_ms: u64,
+    ) {
+        if self
+            .debts
+            .get(key)
+            .is_none_or(|(debt, _)| now_ms >= debt.end_ms)
+            && self.debts.len() < MAX_CONTENDED_KEYS
+        {
+            self.debts
+                .insert(key.clone(), (Debt::new(config, now_ms), SmallVec::new()));
+        }
+        if let Some((debt, nodes)) = self.debts.get_mut(key) {
             debt.renew(least_ms, now_ms);
-        } else if self.debts.len() < MAX_CONTENDED_KEYS {
-            let mut debt = Debt::new(config, now_ms);
-            debt.renew(least_ms, now_ms);
-            self.debts.insert(key.clone(), debt);
+            if !nodes.contains(&node) {
+                nodes.push(node);
+            }
         }
     }
 
-    pub(crate) fn end(&mut self, key: &Bytes) {
-        self.has_released |= self.debts.remove(key).is_some();
+    /// Records a write-back of `node`. A faster coordinator's does not end the wait for a slower one.
+    pub(crate) fn end(&mut self, key: &Bytes, node: NodeId) {
+        if let Some((_, nodes)) = self.debts.get_mut(key) {
+            nodes.retain(|it| *it != node);
+            if nodes.is_empty() {
+                self.debts.remove(key);
+                self.has_released = true;
+            }
+        }
     }
 
     pub(crate) fn until_ms(&self, key: &Bytes) -> Option<u64> {
-        self.debts.get(key).map(|debt| debt.until_ms)
+        self.debts.get(key).map(|(debt, _)| debt.until_ms)
     }
 
     pub(crate) fn forget_old(&mut self, now_ms: u64) {
-        self.debts.retain(|_, debt| now_ms < debt.end_ms);
+        self.debts.retain(|_, (debt, _)| now_ms < debt.end_ms);
     }
 
     /// Returns whether a wait has ended early since the previous call.
