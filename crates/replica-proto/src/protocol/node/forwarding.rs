@@ -11,7 +11,7 @@ use crate::api::panics::caught;
 use crate::api::{Config, NodeId, Outcome, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
 use crate::protocol::Now;
-use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
+use crate::protocol::resending::{Resending, Unacknowledged};
 use avoided::Avoided;
 use pending::Pending;
 
@@ -355,35 +355,12 @@ impl<P: Policy> Forwards<P> {
             });
         }
         for (number, pending) in &mut self.pending {
-            if !pending.take_due(flow, now_ms) {
-                continue;
-            }
-            let replica = pending.owners[pending.asked];
-            let sent_ms = pending.resending.sent_ms;
-            let mut delivery = unacknowledged.delivery(replica, sent_ms);
-            // Neither a dropped message nor a question for the epoch waits in a queue.
-            if pending.asks_for_epoch()
-                || flow
-                    .links
-                    .has_dropped(replica, pending.charge.size, sent_ms)
+            if pending.take_due(flow, now_ms)
+                && pending.prepare_copy(unacknowledged, (&self.epochs, &self.avoided), flow, now_ms)
             {
-                pending.is_cut = true;
-                delivery = Delivery::Unknown;
+                self.sent_again += 1;
+                next.push(pending.send(*number, self.boot_id, now));
             }
-            let is_write = pending.forwarded.command.is_write();
-            if pending.is_copy_useless(delivery, &self.avoided, flow, now_ms) {
-                continue;
-            } else if !is_write || pending.become_retry() {
-                pending.is_doubtful |= is_write && !pending.asks_for_epoch();
-                pending.refusals = 0;
-                pending.ask_next(&self.epochs, &self.avoided, flow, now.elapsed_ms);
-            } else if delivery != Delivery::Unknown {
-                continue;
-            }
-            pending.is_cut = false;
-            pending.resending.sent_ms = now_ms;
-            self.sent_again += 1;
-            next.push(pending.send(*number, self.boot_id, now));
         }
         self.due_ms = self.pending.values().map(Pending::due_ms).min();
         next

@@ -6,7 +6,7 @@ use super::Next;
 use super::avoided::Avoided;
 use crate::api::{Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::protocol::node::flow::{Charge, Flow, Peers, Size};
-use crate::protocol::resending::{Delivery, Resending};
+use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
 use crate::protocol::{NodeMessage, Now};
 
 pub(super) struct Pending<P: Policy> {
@@ -26,7 +26,7 @@ pub(super) struct Pending<P: Policy> {
     pub(super) is_doubtful: bool,
     /// Whether the partition may have other replicas than those that were asked.
     pub(super) has_moved: bool,
-    /// Whether the message may be lost, because it was dropped or its connection has changed.
+    /// Whether the connection to the asked owner has changed, which may have lost a message.
     pub(super) is_cut: bool,
     pub(super) deadline_ms: u64,
     pub(super) resending: Resending,
@@ -81,8 +81,37 @@ impl<P: Policy> Pending<P> {
         (self.asked + 1 + avoided.choose(&others, self.charge.size, flow, now_ms)) % count
     }
 
+    /// Returns whether the request should be sent again. A read, or a write that is safe to retry, then
+    /// turns to the next replica.
+    pub(super) fn prepare_copy(
+        &mut self,
+        unacknowledged: &Unacknowledged,
+        (epochs, avoided): (&BTreeMap<NodeId, u64>, &Avoided),
+        flow: &mut Flow,
+        now_ms: u64,
+    ) -> bool {
+        let replica = self.owners[self.asked];
+        let sent_ms = self.resending.sent_ms;
+        let delivery = unacknowledged.delivery(replica, sent_ms);
+        let is_unsent =
+            self.asks_for_epoch() || flow.links.has_dropped(replica, self.charge.size, sent_ms);
+        let is_write = self.forwarded.command.is_write();
+        if !is_unsent && self.is_copy_useless(delivery, avoided, flow, now_ms) {
+            return false;
+        } else if !is_write || self.become_retry() {
+            self.is_doubtful |= is_write && !self.asks_for_epoch();
+            self.refusals = 0;
+            self.ask_next(epochs, avoided, flow, now_ms);
+        } else if !is_unsent && delivery != Delivery::Unknown {
+            return false;
+        }
+        self.is_cut = false;
+        self.resending.sent_ms = now_ms;
+        true
+    }
+
     /// Returns whether another copy of the request would only add to a queue.
-    pub(super) fn is_copy_useless(
+    fn is_copy_useless(
         &self,
         delivery: Delivery,
         avoided: &Avoided,
@@ -130,7 +159,7 @@ impl<P: Policy> Pending<P> {
     }
 
     /// Returns whether a large value waits for the replica's epoch. It would otherwise cross the link twice.
-    pub(super) fn asks_for_epoch(&self) -> bool {
+    fn asks_for_epoch(&self) -> bool {
         self.epoch.is_none() && self.charge.size == Size::Large && self.forwarded.command.is_write()
     }
 
