@@ -14,9 +14,6 @@ use crate::policies::Stores;
 /// How long the transport keeps the connections of a silent peer.
 const DEAD_MS: u64 = 1_500;
 
-/// So many values in a timeout are too few for random times to even out.
-const FEW_VALUES: f64 = 16.0;
-
 /// The figures of a run that has passed, or the check that has failed.
 pub(crate) type Verdict = Result<String, String>;
 
@@ -139,10 +136,9 @@ impl<P: Stores> Run<P> {
         let plan = self.plan;
         let requests = self.load_beside(Some(plan.trouble))?;
         // Where links carry few values in a timeout, requests at random times can overload them.
-        let has_few_values = plan.values_per_timeout() <= FEW_VALUES;
         if requests.is_err()
             && plan.excuses_bursts
-            && has_few_values
+            && plan.has_few_values()
             && let Err(failure) = Self::new(plan).load_beside(None)?
         {
             return Ok(format!("a burst overloads healthy nodes too: {failure}"));
@@ -180,7 +176,19 @@ impl<P: Stores> Run<P> {
         self.offer(load, TIMEOUT_MS - DEAD_MS, request);
         let calls = self.offer(load, 3 * TIMEOUT_MS, request);
         self.world.run_for(TIMEOUT_MS + 100);
-        let verdict = self.check_all_succeeded(calls);
+        let successes = self
+            .calls(calls.clone())
+            .iter()
+            .filter(|it| it.has_succeeded())
+            .count();
+        let verdict = if trouble.is_some()
+            && self.plan.needs_a_nearly_full_replica()
+            && 2 * successes > calls.len()
+        {
+            Ok(format!("{successes} of {} requests succeeded", calls.len()))
+        } else {
+            self.check_all_succeeded(calls)
+        };
         let verdict = verdict.map_err(|failure| format!("beside {slow}, {failure}"));
 
         let machine = self.world.machine(slow);

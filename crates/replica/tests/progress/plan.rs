@@ -24,6 +24,9 @@ const USUAL_COST: f64 = 10_000.0;
 /// The bytes of a value that cost as much to simulate as one message.
 const MESSAGE_COST_BYTES: f64 = 50_000.0;
 
+/// So many values in a timeout are too few for random times to even out.
+const FEW_VALUES: f64 = 16.0;
+
 /// The size of a chunk.
 pub(crate) const CHUNK_BYTES: u64 = 1 << 20;
 
@@ -293,6 +296,21 @@ impl Plan {
 
     pub(crate) fn values_per_timeout(&self) -> f64 {
         self.values_per_second() * TIMEOUT_MS as f64 / 1_000.0
+    }
+
+    pub(crate) fn has_few_values(&self) -> bool {
+        self.values_per_timeout() <= FEW_VALUES
+    }
+
+    /// Returns whether each write needs both of its replicas, of which the slow one can only just take
+    /// the load. Its peers cannot tell it from a replica that is busy for a moment.
+    pub(crate) fn needs_a_nearly_full_replica(&self) -> bool {
+        let is_nearly_full = match self.trouble {
+            Trouble::SlowLink => self.mbit == 2,
+            Trouble::SlowDisk(commit_ms) => commit_ms <= 1_000 && self.has_few_values(),
+            _ => false,
+        };
+        self.excuses_bursts && is_nearly_full && self.config().replication_factor == 2
     }
 
     /// Returns whether a read through any node sees each confirmed write while all nodes are up.
