@@ -1,8 +1,10 @@
 //! Looks up the addresses of peers.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::thread;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time;
 
 use super::error::LinkError;
@@ -25,7 +27,9 @@ impl Resolver {
     /// Returns the operating system's resolver.
     pub(super) fn system() -> Self {
         let look_up = |address| -> Lookup {
-            Box::pin(async { Ok(tokio::net::lookup_host(address).await?.collect()) })
+            Box::pin(look_up_with(address, |it| {
+                Ok(it.to_socket_addrs()?.collect())
+            }))
         };
         Self {
             look_up: Box::new(look_up),
@@ -44,5 +48,39 @@ impl Resolver {
         };
         let address = address.to_owned();
         Err(LinkError::Dns { address, cause })
+    }
+}
+
+/// Runs a blocking lookup on a thread of its own. A runtime that ends would wait for one of its own
+/// threads, for as long as DNS does not answer.
+async fn look_up_with(
+    address: String,
+    look_up: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
+) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(literal) = address.parse() {
+        return Ok(vec![literal]);
+    }
+    let (sender, found) = oneshot::channel();
+    let thread = thread::Builder::new().name("replica-dns".into());
+    thread.spawn(move || sender.send(look_up(&address)))?;
+    found.await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc;
+
+    #[test]
+    fn runtime_ends_while_a_lookup_hangs() {
+        let (started, has_started) = mpsc::channel();
+        let (_never_answered, answer) = mpsc::channel::<()>();
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        runtime.spawn(look_up_with("seed:1".into(), move |_| {
+            started.send(()).expect("the test waits");
+            answer.recv().map(|()| Vec::new()).map_err(io::Error::other)
+        }));
+        has_started.recv().expect("the lookup starts");
+        drop(runtime);
     }
 }
