@@ -337,13 +337,15 @@ fn root_store(authority: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore
     Ok(Arc::new(roots))
 }
 
+/// Returns the provider that the process has installed, or else `ring`.
 #[expect(clippy::allow_attributes, reason = "only newer rustls warns")]
 #[allow(
     deprecated,
     reason = "the post-quantum provider needs a large C library"
 )]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    let installed = CryptoProvider::get_default().cloned();
+    installed.unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
 
 /// Reads at least one certificate.
