@@ -26,7 +26,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 async fn serve(mut input: mpsc::UnboundedReceiver<String>) -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let listen = arguments.next().ok_or("an address to listen on")?;
-    let node = Node::gossip(arguments).listen(listen);
+    let node = Node::gossip(arguments)
+        .listen(listen)
+        .cluster_name("members")
+        .insecure();
     let node = node.start::<Gossip>().await?;
     let mut members = node.member_events();
     let mut changes = node.subscribe("");

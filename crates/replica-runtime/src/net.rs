@@ -29,7 +29,7 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 ///
 /// A transport may lose, duplicate, delay and reorder frames. It MUST deliver each frame whole and
 /// unchanged, and MUST report its true sender. Nodes trust each other, so the transport is also
-/// responsible for authentication and encryption.
+/// responsible for authentication and encryption, and [says so](Self::is_secure).
 ///
 /// The transport MUST report each peer through [`Handler::reachable`]. A node treats a peer as down
 /// until then. A transport without connections reports all peers as reachable when it starts.
@@ -41,6 +41,13 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub trait Transport: Send + Sync + 'static {
     /// Sends a frame to a peer, or drops it. It MUST NOT block.
     fn send(&self, to: NodeId, frame: Frame);
+
+    /// Returns whether only the cluster's nodes can send and read frames: because the transport
+    /// authenticates and encrypts, or stays within one process or machine. The default is `false`, and
+    /// a node then starts only with [`Builder::insecure`](crate::Builder::insecure).
+    fn is_secure(&self) -> bool {
+        false
+    }
 
     /// Replaces the list of peers with the other members of the current [layout](replica::layout),
     /// and their addresses in it. It MUST NOT block. The default does nothing.

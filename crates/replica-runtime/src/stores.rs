@@ -4,7 +4,7 @@
 //! use replica_runtime::{Node, stores};
 //!
 //! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::builder(1).listen("127.0.0.1:0").start::<stores::Majority>().await?;
+//! let node = Node::builder(1).in_memory().listen("127.0.0.1:0").start::<stores::Majority>().await?;
 //! node.insert("fruit", "apple").await?;
 //! assert_eq!(node.get("fruit").await?.as_deref(), Some("apple"));
 //! # Ok(()) }

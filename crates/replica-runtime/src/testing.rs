@@ -146,7 +146,7 @@ impl<V: Value> Cluster<V> {
         let listener = self.listeners[self.index(id)]
             .try_clone()
             .expect("a socket can be shared");
-        let mut builder = Node::builder(id).listener(listener);
+        let mut builder = Node::builder(id).in_memory().listener(listener);
         if id <= self.founders || self.is_gossip {
             builder = builder.peers((1..=self.founders).map(|id| (id, self.address(id))));
         }

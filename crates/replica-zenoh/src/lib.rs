@@ -49,6 +49,7 @@ pub struct Network {
     session: Session,
     keys: Keys,
     watch: Arc<Watch>,
+    is_secure: bool,
 }
 
 impl Network {
@@ -62,7 +63,16 @@ impl Network {
             session,
             keys,
             watch: Arc::default(),
+            is_secure: false,
         })
+    }
+
+    /// Declares that zenoh is configured to let only the cluster's nodes publish and subscribe below
+    /// `replica/NAME`. Without this, a node starts only with [`Builder::insecure`].
+    #[must_use]
+    pub const fn secured(mut self) -> Self {
+        self.is_secure = true;
+        self
     }
 
     /// Returns a builder for the node `id` that uses this zenoh network as its transport. `peers`

@@ -28,6 +28,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Carries the frames of one node over a zenoh session. Created by [`Network::transport`].
 #[derive(Debug)]
 pub struct ZenohTransport {
+    is_secure: bool,
     node: NodeId,
     keys: Keys,
     presence: Arc<Mutex<Presence>>,
@@ -49,6 +50,7 @@ impl ZenohTransport {
             session,
             keys,
             watch,
+            is_secure,
         }: &Network,
         node: NodeId,
         handler: Arc<dyn Handler>,
@@ -78,6 +80,7 @@ impl ZenohTransport {
         };
         Ok(Self {
             node,
+            is_secure: *is_secure,
             keys: keys.clone(),
             presence,
             running: Mutex::new(Some(running)),
@@ -101,6 +104,10 @@ impl Transport for ZenohTransport {
                 is_split: is_large,
             });
         }
+    }
+
+    fn is_secure(&self) -> bool {
+        self.is_secure
     }
 
     fn trouble(&self, peer: NodeId) -> Option<String> {

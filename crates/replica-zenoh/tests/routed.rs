@@ -94,7 +94,13 @@ async fn gossip_store_of_20_nodes_converges_across_routers_and_after_an_outage()
     let mut nodes = Vec::new();
     for id in 1..=20 {
         let network = client(if id <= 10 { &east } else { &west }).await;
-        let node = network.node(id, 1..=20).gossip(3).start::<Visitors>().await;
+        let node = network
+            .node(id, 1..=20)
+            .in_memory()
+            .insecure()
+            .gossip(3)
+            .start::<Visitors>()
+            .await;
         nodes.push(node.expect("the node starts"));
     }
     let all = Vec::from_iter(1..=20);
@@ -123,7 +129,13 @@ async fn gossip_store_of_20_nodes_converges_across_routers_and_after_an_outage()
     let network = client(&west).await;
     let found = network.discover().await.expect("the session is open");
     assert!(found.iter().eq(&all), "{found:?}");
-    let newcomer = network.node(21, found).gossip(3).start().await;
+    let newcomer = network
+        .node(21, found)
+        .in_memory()
+        .insecure()
+        .gossip(3)
+        .start()
+        .await;
     nodes.push(newcomer.expect("the node starts"));
     visit(&nodes[20], "after").await;
     until_all_have(&nodes, "before", &all).await;
@@ -143,14 +155,25 @@ async fn node_joins_a_quorum_cluster_with_an_invitation_from_the_network() {
     let alone = there.invitation(2).await.expect_err("no node runs");
     assert!(matches!(alone, Error::Join(JoinError::Unreachable { .. })));
 
-    let first = here.node(1, []).start::<Number>().await.expect("it starts");
+    let first = here
+        .node(1, [])
+        .in_memory()
+        .insecure()
+        .start::<Number>()
+        .await
+        .expect("it starts");
     first.put("answer", &42).await.expect("it serves");
     until("node 1 invites", async || there.invitation(2).await.is_ok()).await;
     let taken = there.invitation(1).await.expect_err("node 1 runs");
     assert!(matches!(taken, Error::Join(JoinError::InUse(NodeId(1)))));
 
     let invitation = there.invitation(2).await.expect("node 1 invites");
-    let second = there.node(2, []).invitation(invitation).start::<Number>();
+    let second = there
+        .node(2, [])
+        .in_memory()
+        .insecure()
+        .invitation(invitation)
+        .start::<Number>();
     let second = second.await.expect("it starts");
     second.ready().await.expect("it joins");
     assert_eq!(second.get("answer").await.expect("it forwards"), Some(42));

@@ -26,6 +26,8 @@ fn main() {
     let settings = std::env::args().nth(1).expect("the settings");
     let settings: Settings = serde_json::from_str(&settings).expect("valid settings");
     let builder = Node::builder(settings.node).peers(settings.peers);
+    // The tests of upgrades begin with nodes that had this name by default.
+    let builder = builder.cluster_name("replica").insecure();
     let builder = match settings.disk {
         Disk::Directory(path) => builder.data_dir(path),
         Disk::Adjustable => builder.storage(disk::AdjustableDisk::default()),

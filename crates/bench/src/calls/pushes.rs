@@ -62,7 +62,10 @@ async fn messages_to_each_peer() -> Fallible<f64> {
             });
             Ok(transport)
         };
-        let node = Node::builder(id).transport(1..=NODES, start);
+        let node = Node::builder(id)
+            .in_memory()
+            .insecure()
+            .transport(1..=NODES, start);
         nodes.push((node.start::<Gossip>().await?, sent));
     }
     for (node, _) in &nodes {

@@ -13,6 +13,8 @@
 mod any_node;
 mod inspect;
 mod peers;
+#[cfg(feature = "certificates")]
+mod secret;
 
 use replica::NodeId;
 use rustls::client::WebPkiServerVerifier;
@@ -30,10 +32,32 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 pub(super) use peers::Identity;
 pub use peers::PeerTls;
 
+/// The least length of a shared secret.
+const MIN_SECRET_BYTES: usize = 32;
+
 /// An error in a TLS configuration. No message contains key material.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
+    /// A shared secret could be guessed.
+    #[error(
+        "a secret has {bytes} bytes, but needs at least {MIN_SECRET_BYTES} random ones; create one \
+         with `openssl rand -hex 32`"
+    )]
+    ShortSecret {
+        /// The length of the secret.
+        bytes: usize,
+    },
+    /// No certificate can be derived from a shared secret.
+    #[error(
+        "cannot derive a certificate for the cluster {cluster_name:?} from its secret: {cause}"
+    )]
+    Underivable {
+        /// The name of the cluster.
+        cluster_name: String,
+        /// A description of the problem.
+        cause: String,
+    },
     /// A file is missing or is not valid PEM.
     #[error("cannot read a {what} from {path}: {cause}", path = path.display())]
     File {
@@ -90,6 +114,19 @@ pub enum TlsError {
         node: NodeId,
         /// The name that the certificate should carry.
         name: String,
+    },
+    /// A node without a number has a certificate that does not identify every node.
+    #[error(
+        "the certificate {certificate} is not valid for *.{cluster_name}.replicad, which a node \
+         with a random ID needs; check the cluster name, or create one with \
+         `replicad cert node --shared`",
+        certificate = certificate.display()
+    )]
+    NotShared {
+        /// The certificate file.
+        certificate: PathBuf,
+        /// The name of the cluster.
+        cluster_name: String,
     },
     /// The certificate may identify a client but not a server.
     #[error(

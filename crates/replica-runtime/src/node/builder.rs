@@ -1,6 +1,7 @@
 //! The settings of a node.
 
 mod presets;
+mod safety;
 mod starting;
 
 use replica::storage::Storage;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use self::safety::Safety;
 use super::notices::random_id;
 use super::place::Place;
 use crate::cluster::Invitation;
@@ -23,9 +25,11 @@ type StartTransport = Box<dyn FnOnce(Arc<dyn Handler>) -> io::Result<Arc<dyn Tra
 /// Configures and starts a [`Node`](super::Node). Created by [`Node::builder`](super::Node::builder),
 /// or by [`Node::gossip`](super::Node::gossip) for a node without a number.
 ///
-/// By default every node stores every key, requests use majority quorums, the nodes talk over plain
-/// TCP, and the data is kept in memory only. All nodes of a cluster need the same value type, cluster
-/// name and clock.
+/// By default every node stores every key, and requests use majority quorums. All nodes of a cluster
+/// need the same value type, cluster name and clock.
+///
+/// A node with quorums needs a [`data_dir`](Self::data_dir). A node that listens beyond loopback needs
+/// a [`cluster_name`](Self::cluster_name), and a `secret` or [`tls`](Self::tls).
 ///
 /// The *founding nodes* of a cluster list each other as [`peers`](Self::peers), and need the same
 /// replication settings. The cluster forms by itself once all of them are connected. After that, a
@@ -44,6 +48,7 @@ pub struct Builder {
     listener: Option<std::net::TcpListener>,
     cluster_name: String,
     tls: Option<PeerTls>,
+    safety: Safety,
     transport: Option<StartTransport>,
     place: Place,
     store: StoreSettings,
@@ -77,6 +82,7 @@ impl Builder {
             listener: None,
             cluster_name: "replica".into(),
             tls: None,
+            safety: Safety::default(),
             transport: None,
             place: Place::Memory,
             store: StoreSettings::DEFAULT,
@@ -170,6 +176,14 @@ impl Builder {
         self
     }
 
+    /// Keeps the node's data in memory only, as a gossip node does by default. A restarted node
+    /// recovers from the others, and the data is lost once all nodes have stopped.
+    pub fn in_memory(mut self) -> Self {
+        self.place = Place::Memory;
+        self.safety.accepts_memory = true;
+        self
+    }
+
     /// Sets the sync policy, the cache size and the disk reserve of the [data directory](Self::data_dir).
     pub const fn store_settings(mut self, settings: StoreSettings) -> Self {
         self.store = settings;
@@ -191,25 +205,53 @@ impl Builder {
         self
     }
 
-    /// Authenticates and encrypts the connections between nodes with mutual TLS.
+    /// Lets only the nodes that know `secret` connect, and encrypts their connections.
     ///
-    /// Without TLS, anyone who can reach the port can read and change the data.
+    /// The secret needs at least 32 random bytes, such as the output of `openssl rand -hex 32`. Anyone
+    /// who reaches the port can test guesses offline, so do not use a password. Whitespace around text is
+    /// ignored. The nodes use mutual TLS, with certificates that they derive from the secret.
+    #[cfg(feature = "certificates")]
+    pub fn secret(mut self, secret: impl AsRef<[u8]>) -> Self {
+        self.safety.secret = Some(secret.as_ref().to_vec());
+        self
+    }
+
+    /// Also accepts the peers whose [`secret`](Self::secret) is this one.
+    ///
+    /// To change the secret while the cluster serves, restart the nodes one at a time, in three rounds:
+    /// accept the new secret; then use the new one and accept the old; then drop the old one.
+    #[cfg(feature = "certificates")]
+    pub fn accept_secret(mut self, secret: impl AsRef<[u8]>) -> Self {
+        self.safety.accepted_secrets.push(secret.as_ref().to_vec());
+        self
+    }
+
+    /// Lets the node start although anyone who can reach it can read and change the data.
+    pub const fn insecure(mut self) -> Self {
+        self.safety.accepts_strangers = true;
+        self
+    }
+
+    /// Authenticates and encrypts the connections between nodes with mutual TLS and your own
+    /// certificates. Unlike with a `secret`, you can lock out a single node.
     pub fn tls(mut self, tls: PeerTls) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// Sets the cluster's name. The default is `replica`. Over TCP, a node rejects peers with another
-    /// name, and the name is part of each node's certificate.
+    /// Sets the cluster's name. Over TCP, a node rejects peers with another name, and the name is part of
+    /// each node's certificate. Only a node on loopback may do without, and then uses `replica`.
     pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
         self.cluster_name = name.into();
+        self.safety.is_named = true;
         self
     }
 
     /// Uses your own transport instead of TCP, to reach the nodes with the IDs in `peers`.
     ///
-    /// `start` gets the handler to which the transport passes its events. The addresses and the TLS
-    /// settings of this builder are not used.
+    /// `start` gets the handler to which the transport passes its events. The addresses of this builder
+    /// are not used. The transport must be [secure](Transport::is_secure) by itself, so it cannot be combined
+    /// with a `secret` or `tls`.
     pub fn transport<T: Transport>(
         mut self,
         peers: impl IntoIterator<Item = u32>,

@@ -3,6 +3,7 @@
 use replica::api::TokenTooLarge;
 use replica::{ConfigError, NodeId, RequestError};
 use std::io;
+use std::net::SocketAddr;
 
 use super::Mismatch;
 use crate::cluster::JoinError;
@@ -95,7 +96,9 @@ pub enum Error {
     #[error("the change is not confirmed, but may still take effect: {0}")]
     Unconfirmed(Box<Self>),
     /// A gossip node has no peer, and a seed refuses it. The node keeps asking its seeds.
-    #[error("the seed {seed:?} refuses this node: {cause}; check the cluster name and TLS")]
+    #[error(
+        "the seed {seed:?} refuses this node: {cause}; check the cluster name, and the secret or TLS"
+    )]
     SeedRefused {
         /// The seed, as it was passed to [`Node::gossip`](super::Node::gossip).
         seed: String,
@@ -169,6 +172,42 @@ pub enum StartError {
     /// A node from [`Node::gossip`](super::Node::gossip) has a setting that needs a number.
     #[error("{0} needs a node with a number: start it with `Node::builder`")]
     NeedsNumber(&'static str),
+    /// Strangers could reach the node.
+    #[error(
+        "anyone who can reach {0} could read and change the data: call `secret` or `tls`, or \
+         accept the risk with `insecure`"
+    )]
+    Unprotected(SocketAddr),
+    /// A custom transport is not [secure](crate::net::Transport::is_secure).
+    #[error(
+        "the transport does not say that it keeps strangers out (`Transport::is_secure`): secure \
+         it, or accept the risk with `insecure`"
+    )]
+    InsecureTransport,
+    /// A node that listens beyond loopback has no cluster name.
+    #[error(
+        "a node at {0} could mix with another deployment: give the cluster its own name with \
+         `cluster_name`; an existing cluster that never had one is named \"replica\""
+    )]
+    NoClusterName(SocketAddr),
+    /// A node with quorums has no place for its data.
+    #[error(
+        "the cluster would lose all data once all its nodes stop: call `data_dir` or `storage`, or \
+         accept that with `in_memory`"
+    )]
+    NoStorage,
+    /// One of two settings would have no effect.
+    #[error("`{0}` cannot be combined with `{1}`")]
+    Conflicting(&'static str, &'static str),
+    /// `accept_secret` was called without `secret`.
+    #[error("`accept_secret` needs a `secret` of this node's own")]
+    NoSecret,
+    /// A gossip node was told to [`join`](super::Builder::join).
+    #[error(
+        "a gossip node cannot `join`: give it other gossip nodes as seeds or peers; to join a \
+         cluster with quorums, use `Node::builder` without `gossip`"
+    )]
+    GossipCannotJoin,
     /// The node cannot join the cluster of the given member.
     #[error(transparent)]
     Join(#[from] JoinError),

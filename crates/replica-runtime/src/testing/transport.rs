@@ -54,7 +54,10 @@ pub async fn check<T: Transport>(
     check_cluster(|id| {
         let start = start.clone();
         let start = move |handler| start(NodeId(id), &others(NodeId(id), &[1, 2, 3]), handler);
-        let builder = Node::builder(id).transport(1..=3, start);
+        let builder = Node::builder(id)
+            .in_memory()
+            .insecure()
+            .transport(1..=3, start);
         builder.configure(|config| config.request_timeout_ms = 60_000)
     })
     .await;

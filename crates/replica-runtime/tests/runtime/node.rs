@@ -16,6 +16,7 @@ mod presets;
 mod requests;
 mod restores;
 mod rows;
+mod safety;
 mod scenarios;
 mod sharing;
 mod sizes;

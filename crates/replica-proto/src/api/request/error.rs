@@ -358,9 +358,12 @@ pub enum RequestError {
     /// [`Level::Sloppy`]. Nothing was changed.
     #[error("an operation that returns a reply cannot have an idempotency key or use level Sloppy")]
     ExecuteNotOffered,
-    /// The store's policy does not [offer](crate::api::Policy::OFFERS_ATOMIC) atomic operations.
-    /// Nothing was changed.
-    #[error("the values of this store do not support compare-and-set")]
+    /// The store's policy does not [offer](crate::api::Policy::OFFERS_ATOMIC) atomic operations,
+    /// or the store replicates by gossip. Nothing was changed.
+    #[error(
+        "compare-and-set needs a cluster with quorums, not gossip, and a value type that offers it, \
+         such as `LastWriterWins`"
+    )]
     AtomicNotOffered,
     /// Too few replicas confirmed the write, because a concurrent [atomic
     /// operation](crate::api::Mode::Atomic) may have overwritten the write without reading it. The

@@ -1,6 +1,7 @@
 //! Mutual TLS between the nodes of a cluster.
 
 use replica::NodeId;
+use replica::api::MAX_NODES;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
@@ -35,6 +36,8 @@ struct Loaded {
     /// Why a peer with the same trust settings would reject this node's certificate.
     objection: Option<String>,
     is_for_servers: bool,
+    /// Whether the certificate follows from a shared secret.
+    is_derived: bool,
 }
 
 impl PeerTls {
@@ -52,6 +55,18 @@ impl PeerTls {
             certificate,
         );
         let loaded = loaded.map_err(unusable(certificate))?;
+        Ok(Self(watch::Sender::new(Arc::new(loaded))))
+    }
+
+    /// Returns the settings for a certificate that was derived from a shared secret.
+    #[cfg(feature = "certificates")]
+    pub(super) fn derived(
+        trusted: &Trusted,
+        own: CertificateDer<'static>,
+        key: PrivateKeyDer<'static>,
+    ) -> Result<Self, Cause> {
+        let mut loaded = Loaded::new(trusted, &[own], key, Path::new("from the secret"))?;
+        loaded.is_derived = true;
         Ok(Self(watch::Sender::new(Arc::new(loaded))))
     }
 
@@ -79,6 +94,13 @@ impl PeerTls {
         let loaded = self.loaded();
         let certificate = loaded.certificate.clone();
         if !identifies(&loaded.own, node, cluster_name) {
+            if node.0 > MAX_NODES {
+                let cluster_name = cluster_name.to_owned();
+                return Err(TlsError::NotShared {
+                    certificate,
+                    cluster_name,
+                });
+            }
             let name = node_name(node, cluster_name);
             return Err(TlsError::AnotherNode {
                 certificate,
@@ -105,7 +127,10 @@ impl PeerTls {
         let name = ServerName::try_from(node_name(to, cluster_name)).map_err(io::Error::other)?;
         let later = self.0.subscribe();
         let connector = TlsConnector::from(Arc::clone(&self.loaded().client));
-        let stream = connector.connect(name, tcp).await?;
+        let stream = connector
+            .connect(name, tcp)
+            .await
+            .map_err(|it| self.explain(it))?;
         let identity = Identity::new(stream.get_ref().1.peer_certificates(), later)?;
         Ok((stream, identity))
     }
@@ -130,6 +155,7 @@ impl PeerTls {
         TlsConnector::from(Arc::new(config))
             .connect(name, tcp)
             .await
+            .map_err(|it| self.explain(it))
     }
 
     /// Performs the TLS handshake with any holder of a certificate from the cluster's CA, and
@@ -140,9 +166,19 @@ impl PeerTls {
     ) -> io::Result<(server::TlsStream<TcpStream>, Identity)> {
         let later = self.0.subscribe();
         let acceptor = TlsAcceptor::from(Arc::clone(&self.loaded().server));
-        let stream = acceptor.accept(tcp).await?;
+        let stream = acceptor.accept(tcp).await.map_err(|it| self.explain(it))?;
         let identity = Identity::new(stream.get_ref().1.peer_certificates(), later)?;
         Ok((stream, identity))
+    }
+
+    /// Names the likely cause of a failed handshake to a user who has never seen a certificate.
+    fn explain(&self, error: io::Error) -> io::Error {
+        if self.loaded().is_derived && error.kind() == io::ErrorKind::InvalidData {
+            let advice = "both nodes need the same secret and cluster name";
+            io::Error::new(error.kind(), format!("{error}; {advice}"))
+        } else {
+            error
+        }
     }
 
     fn loaded(&self) -> Arc<Loaded> {
@@ -180,6 +216,7 @@ impl Loaded {
             server: Arc::new(server),
             objection: of_clients.objection_to(chain),
             is_for_servers: inspect::is_for_servers(chain),
+            is_derived: false,
             own: chain[0].clone(),
             certificate: certificate.to_owned(),
             of_servers,

@@ -53,11 +53,13 @@ impl Builder {
     /// that [joins](Self::join) for the first time waits for its seed, up to the request timeout.
     ///
     /// # Errors
-    /// Fails if the settings are invalid, the address or the storage cannot be used, the stored data
+    /// Fails if the settings are invalid or unsafe, the address or the storage cannot be used, the stored data
     /// has another value type or other settings, or the node cannot join.
     pub async fn start<V: Value>(mut self) -> Result<Node<V>, StartError> {
         self = V::preset(self);
         self.check_seeds()?;
+        self.derive_tls()?;
+        self.check_addresses().await?;
         let Prepared {
             config,
             identity,
@@ -126,6 +128,7 @@ impl Builder {
         if self.join.is_none() && !self.place.may_have_data() {
             self.check(&config, by_time, false)?;
         }
+        self.check_storage()?;
         let place = std::mem::replace(&mut self.place, Place::Memory);
         let opened = blocking(move || place.open(node)).await?;
         if let Some(stored) = opened.terms() {
@@ -220,7 +223,7 @@ impl Builder {
         async move {
             let invitation = match join {
                 None => return Ok(stored),
-                Some(_) if is_gossip => return Err(JoinError::Fixed.into()),
+                Some(_) if is_gossip => return Err(StartError::GossipCannotJoin),
                 Some(Join::Given(invitation)) => invitation,
                 Some(Join::Ask(seed)) if is_tcp => {
                     if let Some(tls) = &options.tls {
@@ -342,7 +345,14 @@ impl Builder {
     async fn connect<P: Policy>(mut self, engine: &Engine<P>) -> Result<(), StartError> {
         let handler = engine.host.handler();
         let transport = match self.transport.take() {
-            Some(start) => start(handler).map_err(StartError::Transport)?,
+            Some(start) => {
+                let transport = start(handler).map_err(StartError::Transport)?;
+                if !transport.is_secure() && !self.safety.accepts_strangers {
+                    transport.stop().await;
+                    return Err(StartError::InsecureTransport);
+                }
+                transport
+            }
             None => {
                 let seeds = self.seeds.take();
                 let tcp = self.start_tcp(handler, &engine.config).await?;
@@ -357,17 +367,23 @@ impl Builder {
         Ok(())
     }
 
+    fn listed_address(&self) -> Option<String> {
+        let own = self.peers.iter().find(|(id, _)| *id == self.node);
+        own.map(|(_, address)| address.clone())
+    }
+
+    pub(super) fn listen_address(&self) -> Option<String> {
+        self.listen.clone().or_else(|| self.listed_address())
+    }
+
     async fn start_tcp(
         self,
         handler: Arc<dyn Handler>,
         config: &Config,
     ) -> Result<TcpTransport, StartError> {
-        let listed = self
-            .peers
-            .iter()
-            .find(|(id, _)| *id == self.node)
-            .map(|(_, address)| address.clone());
-        let address = self.listen.clone().or_else(|| listed.clone());
+        let listed = self.listed_address();
+        let address = self.listen_address();
+        let check_address = self.address_check();
         let mut options = TransportOptions::new(
             self.node,
             &self.cluster_name,
@@ -383,12 +399,9 @@ impl Builder {
         };
         let listener = listener.map_err(cannot_bind)?;
         let local = listener.local_addr().map_err(cannot_bind)?;
-        match &self.tls {
-            Some(tls) => tls.check(self.node, &self.cluster_name)?,
-            None if local.ip().is_loopback() => {}
-            None => {
-                tracing::warn!(%local, "listening without TLS: anyone who can reach this port can change the data");
-            }
+        check_address(local)?;
+        if let Some(tls) = &self.tls {
+            tls.check(self.node, &self.cluster_name)?;
         }
         options.tls = self.tls;
         options.limits.max_frame_bytes = frame_bytes(config);

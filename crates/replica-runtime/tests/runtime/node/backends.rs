@@ -24,6 +24,10 @@ struct Bus {
 }
 
 impl Transport for Bus {
+    fn is_secure(&self) -> bool {
+        true
+    }
+
     fn send(&self, to: NodeId, frame: Frame) {
         let handler = self
             .handlers
@@ -43,6 +47,10 @@ impl Transport for Bus {
 struct Void;
 
 impl Transport for Void {
+    fn is_secure(&self) -> bool {
+        true
+    }
+
     fn send(&self, _: NodeId, _: Frame) {}
 }
 
@@ -58,10 +66,12 @@ async fn peer_of_another_wire_version_is_named_on_a_custom_transport() {
     ];
     for (hello, cause) in hellos {
         let (sender, receiver) = std::sync::mpsc::channel();
-        let builder = Node::builder(1).transport(1..=3, move |handler| {
-            sender.send(handler).expect("the test waits");
-            Ok(Void)
-        });
+        let builder = Node::builder(1)
+            .in_memory()
+            .transport(1..=3, move |handler| {
+                sender.send(handler).expect("the test waits");
+                Ok(Void)
+            });
         let node = builder.start::<Text>().await.expect("it starts");
         let handler = receiver.recv().expect("a handler");
         handler.reachable(NodeId(2), true);
@@ -87,7 +97,7 @@ async fn cluster_forms_and_serves_over_a_lossy_custom_transport() -> Result<(), 
     let mut nodes = Vec::new();
     for id in 1..=3 {
         let handlers = Arc::clone(&handlers);
-        let builder = patient(id, Node::builder(id)).transport(1..=3, move |handler| {
+        let builder = patient(id, Node::builder(id).in_memory()).transport(1..=3, move |handler| {
             (1..=3)
                 .filter(|peer| *peer != id)
                 .for_each(|peer| handler.reachable(NodeId(peer), true));

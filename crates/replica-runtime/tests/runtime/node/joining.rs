@@ -11,7 +11,7 @@ use crate::node::{TestResult, Text, join_error, on_disk, patient, text, until, u
 
 /// Returns the builder of a node that listens on a new port, and knows no other node.
 fn alone(id: u32) -> Builder {
-    Node::builder(id).listen("127.0.0.1:0")
+    Node::builder(id).in_memory().listen("127.0.0.1:0")
 }
 
 #[tokio::test]

@@ -36,6 +36,7 @@ fn run_node(id: u32) {
     println!("{REPLY}{}", listener.local_addr().expect("an address"));
     let addresses = lines.next().expect("the addresses of all nodes");
     let builder = Node::builder(id)
+        .in_memory()
         .listener(listener)
         .peers((1..).zip(addresses.split(' ')));
     let runtime = Runtime::new().expect("a runtime");

@@ -26,6 +26,10 @@ struct Bus {
 type Network = Arc<Mutex<BTreeMap<NodeId, (Arc<dyn Handler>, Vec<NodeId>)>>>;
 
 impl Transport for Bus {
+    fn is_secure(&self) -> bool {
+        true
+    }
+
     fn send(&self, to: NodeId, frame: Frame) {
         let found = self.network.lock().expect("not poisoned").get(&to).cloned();
         if let Some((handler, _)) = found {
@@ -43,7 +47,7 @@ impl Transport for Bus {
 fn on_bus(id: u32, network: &Network) -> Builder {
     let node = NodeId(id);
     let network = Arc::clone(network);
-    let builder = patient(id, Node::builder(id)).partitions(4);
+    let builder = patient(id, Node::builder(id).in_memory()).partitions(4);
     builder.transport([], move |handler| {
         let mut running = network.lock().expect("not poisoned");
         for (peer, (other, _)) in running.iter() {

@@ -31,7 +31,7 @@ async fn default_founder_keeps_the_single_partition_of_its_directory_or_its_peer
     cluster.stop(3).await;
     for home in ["directory", "memory", "wiped", "directory"] {
         let peers = [1, 2].map(|id| (id, cluster.address(id)));
-        let builder = replica_runtime::Node::builder(3).peers(peers);
+        let builder = replica_runtime::Node::builder(3).in_memory().peers(peers);
         let builder = patient(3, builder).listen("127.0.0.1:0");
         if home == "wiped" {
             std::fs::remove_dir_all(root.path().join("3"))?;

@@ -20,6 +20,7 @@ fn other_type() -> Mismatch {
 async fn bad_settings_are_named() {
     let start = |ids: &[u32]| {
         Node::builder(1)
+            .in_memory()
             .peers(ids.iter().map(|id| (*id, "127.0.0.1:1")))
             .start::<Text>()
     };
@@ -28,7 +29,10 @@ async fn bad_settings_are_named() {
         start(&[2, 2]).await,
         Err(StartError::NodeIds { .. })
     ));
-    let too_many_replicas = Node::builder(1).replication_factor(2).start::<Text>();
+    let too_many_replicas = Node::builder(1)
+        .in_memory()
+        .replication_factor(2)
+        .start::<Text>();
     assert!(matches!(
         too_many_replicas.await,
         Err(StartError::Config(_))

@@ -169,7 +169,8 @@ fn shutdown_hands_the_last_writes_to_fixed_peers() {
         let address = |id: u32| listeners[id as usize - 1].local_addr().expect("bound");
         let peers = [1, 2].map(|id| (id, address(id)));
         let [one, other] = listeners;
-        [(1, one), (2, other)].map(|(id, own)| Node::builder(id).peers(peers).listener(own))
+        [(1, one), (2, other)]
+            .map(|(id, own)| Node::builder(id).in_memory().peers(peers).listener(own))
     });
 }
 

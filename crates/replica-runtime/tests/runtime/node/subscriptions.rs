@@ -110,6 +110,10 @@ const NOTICE: u8 = 0x73;
 struct End(NodeId, Arc<Link>);
 
 impl Transport for End {
+    fn is_secure(&self) -> bool {
+        true
+    }
+
     fn send(&self, to: NodeId, frame: Frame) {
         let Self(from, link) = self;
         let frame = frame.into_bytes();
@@ -132,7 +136,7 @@ async fn subscription_reports_a_silent_peer_and_loses_no_key_on_a_lossy_transpor
     let mut nodes = Vec::new();
     for id in [1, 2] {
         let link = Arc::clone(&link);
-        let builder = patient(id, Node::builder(id)).replication_factor(1);
+        let builder = patient(id, Node::builder(id).in_memory()).replication_factor(1);
         let builder = builder.transport([1, 2], move |handler| {
             handler.reachable(NodeId(3 - id), true);
             link.handlers[id as usize - 1].get_or_init(|| handler);

@@ -62,6 +62,10 @@ impl Network {
 }
 
 impl Transport for Socket {
+    fn is_secure(&self) -> bool {
+        true
+    }
+
     fn send(&self, to: NodeId, frame: Frame) {
         let state = self.0.0.lock().expect("no test has panicked");
         let end = state.ends.get(&to);

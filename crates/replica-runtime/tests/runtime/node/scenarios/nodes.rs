@@ -49,6 +49,10 @@ impl Link {
 }
 
 impl Transport for Link {
+    fn is_secure(&self) -> bool {
+        true
+    }
+
     fn send(&self, to: NodeId, frame: Frame) {
         if !lock(&self.network).cuts.contains(&(self.node, to)) {
             self.tcp.send(to, frame);

@@ -84,7 +84,7 @@ impl Turns {
         self.refused.retain(|it| now_ms < it.debt.end_ms);
         match self.refused.iter_mut().find(|it| it.node == node) {
             Some(refused) if refused.is_passed || attempted == Attempted::Write => {
-                refused.debt.renew(0, now_ms)
+                refused.debt.renew(0, now_ms);
             }
             Some(_) => {}
             None => self.refused.push(Refused {
