@@ -52,7 +52,7 @@ async fn serve(mut input: mpsc::UnboundedReceiver<String>) -> Result<(), Box<dyn
             }
         }
     }
-    node.shutdown().await;
+    let _may_be_the_last = node.shutdown().await;
     Ok(())
 }
 

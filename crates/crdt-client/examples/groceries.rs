@@ -34,6 +34,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     note.stored().await?; // on a majority's disks
     note.read(|note| print!("{}", note.body));
     client.close().await?;
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }

@@ -22,7 +22,7 @@ mod tests;
 
 use crdt::causal::CausalContext;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::NodeId;
 use links::Link;
@@ -35,6 +35,9 @@ use syncing::Syncing;
 
 /// The interval of [`Members::handle_tick`].
 pub const TICK_MS: u64 = 100;
+
+/// The members that a leaver dials if all its neighbours leave too. Others replace those that have left.
+const MOST_SOUGHT: usize = 64;
 
 /// How long a link may be missing before its peer is suspected. The transport has by then waited
 /// for heartbeats too.
@@ -102,6 +105,8 @@ pub struct Members {
     watched: BTreeMap<NodeId, Watch>,
     /// The other nodes that it dials, with their addresses, and until when.
     contacts: BTreeMap<NodeId, (Option<String>, u64)>,
+    /// Whether the node is about to leave, and all its neighbours are too.
+    seeks_stayer: bool,
     /// The changed records that have yet to be passed on, each with the peer that has sent it.
     news: BTreeMap<NodeId, NodeId>,
     messages: Vec<(NodeId, Message)>,
@@ -151,6 +156,7 @@ impl Members {
             links: BTreeMap::new(),
             watched: BTreeMap::new(),
             contacts: BTreeMap::new(),
+            seeks_stayer: false,
             news: BTreeMap::new(),
             messages: Vec::new(),
             now_ms: 0,
@@ -194,13 +200,28 @@ impl Members {
     /// Returns the nodes that the transport must dial, with their addresses.
     pub fn dialled(&self) -> Vec<(NodeId, Option<String>)> {
         let address = |id| self.list.get(id).and_then(|it| it.address.clone());
-        let watched = self.watched.keys();
-        let watched = watched.filter(|id| !self.contacts.contains_key(id));
+        let mut watched: BTreeSet<NodeId> = self.watched.keys().copied().collect();
+        if self.seeks_stayer {
+            let others = || {
+                self.list
+                    .members()
+                    .map(|(id, _)| id)
+                    .filter(|id| *id != self.own)
+            };
+            let following = others().filter(|id| *id > self.own).chain(others());
+            watched.extend(following.take(MOST_SOUGHT));
+        }
+        let watched = watched.iter().filter(|id| !self.contacts.contains_key(id));
         let contacts = self.contacts.iter();
         watched
             .map(|id| (*id, address(*id)))
             .chain(contacts.map(|(id, (address, _))| (*id, address.clone())))
             .collect()
+    }
+
+    /// Dials further members, so that a node which shuts down finds one that stays to take its data.
+    pub const fn seek_stayer(&mut self) {
+        self.seeks_stayer = true;
     }
 
     /// Returns whether another running process has this node's ID.

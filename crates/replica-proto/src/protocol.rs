@@ -79,10 +79,11 @@ pub use message::{
     visit_values,
 };
 pub use node::{
-    Header, HistoryMessage, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start,
+    Departure, Header, HistoryMessage, MessageOf, Node, NodeMessage, NodeOutput, NodeReady,
+    Requester, Start,
 };
 #[doc(hidden)]
-pub use node::{Patience, Pressure, Signal, Size};
+pub use node::{Parting, Patience, Pressure, Signal, Size};
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };

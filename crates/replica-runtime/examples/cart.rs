@@ -65,6 +65,6 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
             Err(error) => println!("error: {error}"),
         }
     }
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }

@@ -49,7 +49,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         current.difference(&known).for_each(|it| println!("+ {it}"));
         known = current;
     }
-    node.shutdown().await;
+    if let Err(error) = node.shutdown().await {
+        println!("{error}"); // the last node takes the registry with it
+    }
     Ok(())
 }
 

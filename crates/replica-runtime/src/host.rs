@@ -49,6 +49,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use actor::{Actor, Router};
 pub use admission::Admission;
+pub(crate) use control::LEAVE_INTERVAL;
 pub use control::{Control, NodeState, Signal};
 pub use disk::Disk;
 pub use home::{BeginError, Directory, Home};
@@ -248,6 +249,10 @@ impl Host {
     /// Returns whether messages flow in both directions between this node and `peer`.
     pub fn is_reachable(&self, peer: NodeId) -> bool {
         lock(&self.links).reachable.contains(&peer)
+    }
+
+    pub(crate) fn has_had_peer(&self) -> bool {
+        lock(&self.links).has_had_peer
     }
 
     /// Returns the reachable nodes, including those that are not members.

@@ -13,7 +13,7 @@
 //! let node = builder.start::<SetUnion<String>>().await?;
 //! node.update("ada", |cart| cart.insert("milk".into())).await?; // on a majority's disks
 //! let cart = node.get("ada").await?;
-//! node.shutdown().await;
+//! node.shutdown().await?;
 //! # Ok(()) }
 //! ```
 //!
@@ -86,7 +86,8 @@ pub use self::{
 };
 pub use node::{
     Builder, Call, Error, IdempotencyKey, Member, MemberEvent, MemberEvents, Mismatch, Node,
-    PeerStatus, Raw, SnapshotError, StartError, Status, Subscription, SyncStatus, Value,
+    PeerStatus, Raw, ShutdownError, SnapshotError, StartError, Status, Subscription, SyncStatus,
+    Value,
 };
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Scan, Siblings, SortKey, Table, Versions,

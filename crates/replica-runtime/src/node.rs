@@ -48,6 +48,7 @@ pub use identity::Mismatch;
 pub use members::{Member, MemberEvent, MemberEvents};
 pub use snapshot::SnapshotError;
 pub use status::{PeerStatus, Status, SyncStatus};
+pub use stopper::ShutdownError;
 pub use subscription::Subscription;
 pub use value::{Raw, Value};
 #[cfg(test)]
@@ -273,10 +274,10 @@ impl<V: Value> Node<V> {
 
     /// Stops the node, for all of its handles.
     ///
-    /// For up to 2 s, the node replies to the requests that its peers have forwarded, and sends them
-    /// its queued writes. It then syncs and closes its store, and releases its directory and its port.
-    /// Its own requests that still wait for peers fail. A gossip node also tells the other
-    /// [members](Self::members) that it leaves.
+    /// The node takes no further writes, and waits until a replica that stays has all of its data, for as
+    /// long as that replica makes progress. Any number of nodes may therefore stop at once. The node then
+    /// syncs and closes its store, and releases its directory and its port. Its own requests that still
+    /// wait for peers fail. A gossip node also tells the other [members](Self::members) that it leaves.
     ///
     /// The call waits for the disk and for running [snapshots](Self::snapshot) as long as they make
     /// progress. If no disk operation completes for 5 s, or for the request timeout if that is
@@ -285,8 +286,12 @@ impl<V: Value> Node<V> {
     /// process that exits before then has the effect of a crash.
     ///
     /// The call works on any runtime, also after the node's own runtime has ended.
-    pub async fn shutdown(&self) {
-        self.engine.stopper.stop().await;
+    ///
+    /// # Errors
+    /// Fails if the node may have kept the only copy of a write. It has stopped all the same. If no
+    /// replica stays, that is an error only for a node without a disk that once had a peer.
+    pub async fn shutdown(&self) -> Result<(), ShutdownError> {
+        self.engine.stopper.stop().await
     }
 
     /// Returns a handle that takes the commands of the value type's policy.

@@ -161,7 +161,7 @@ impl<V: Value> Cluster<V> {
     pub async fn stop(&mut self, id: u32) {
         let index = self.index(id);
         if let Some(node) = self.nodes[index].take() {
-            node.shutdown().await;
+            let _may_be_the_last = node.shutdown().await;
         }
     }
 
@@ -177,7 +177,7 @@ impl<V: Value> Cluster<V> {
     /// Shuts all nodes down.
     pub async fn shutdown(self) {
         for node in self.nodes() {
-            node.shutdown().await;
+            let _may_be_the_last = node.shutdown().await;
         }
     }
 

@@ -141,7 +141,7 @@ async fn gossip_store_of_20_nodes_converges_across_routers_and_after_an_outage()
     until_all_have(&nodes, "before", &all).await;
     until_all_have(&nodes, "after", &[21]).await;
     for node in nodes {
-        node.shutdown().await;
+        node.shutdown().await.ok();
     }
 }
 

@@ -59,7 +59,9 @@ fn serve<S: KeyValue>(builder: Builder) {
             let _test_has_ended = writeln!(std::io::stdout(), "{line}");
         });
     }
-    runtime.block_on(node.shutdown());
+    if let Err(error) = runtime.block_on(node.shutdown()) {
+        eprintln!("{error}");
+    }
 }
 
 async fn execute<S: KeyValue>(node: &Node<S>, id: Id, command: Command) -> Result<Reply, Error> {

@@ -65,7 +65,7 @@ async fn node(dir: &str, id: u32, address: &str, origin: &str, peers: &[&str]) -
         }
     });
     io::copy(&mut io::stdin(), &mut io::sink())?;
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }
 

@@ -144,7 +144,7 @@ async fn gossip_cluster_refuses_documents_and_says_why() {
 #[tokio::test]
 async fn calls_on_a_stopped_node_fail() {
     let cluster = cluster(1).await;
-    cluster.node(1).shutdown().await;
+    cluster.node(1).shutdown().await.ok();
     for name in [NAME, "never opened"] {
         assert_eq!(write(cluster.node(1), name, "!").await, Err(Error::Stopped));
     }
@@ -178,7 +178,7 @@ async fn change_that_loses_its_quorum_after_the_closure_is_unconfirmed() {
     let note = cluster.node(1).document::<Note>(NAME);
     let changed = note.change(|it| {
         it.body().push_str("!");
-        block_in_place(|| Handle::current().block_on(cluster.node(2).shutdown()));
+        block_in_place(|| Handle::current().block_on(cluster.node(2).shutdown()).ok());
     });
     assert_matches!(changed.await, Err(error @ Error::Unconfirmed(_)) if error.may_take_effect());
 }

@@ -4,6 +4,7 @@ mod admission;
 mod batching;
 mod behind;
 pub(crate) mod copy_pace;
+mod departure;
 mod failure;
 mod fetch_window;
 mod flow;
@@ -29,6 +30,8 @@ use crate::api::{
 use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;
+use departure::Leaver;
+pub use departure::{Departure, Parting};
 use fetch_window::FetchWindow;
 use flow::{Charge, Flow, Queue};
 pub use flow::{Patience, Pressure, Signal, Size};
@@ -104,6 +107,7 @@ pub struct Node<P: Policy = Lww> {
     next_request: u64,
     /// During a graceful shutdown, the peers that may still wait for a reply from this node.
     awaited_by: Option<BTreeSet<NodeId>>,
+    leaver: Option<Box<Leaver>>,
     outputs: Vec<NodeOutput<P>>,
     /// A buffer for the outputs of a partition. It is empty between calls.
     taken: Vec<Output<P::Cell>>,
@@ -218,6 +222,7 @@ impl<P: Policy> Node<P> {
             self.queue.due_ms,
             self.flow.links.due_ms,
             self.outbox.due_ms,
+            self.leaver.as_ref().map(|it| it.due_ms),
             self.agent().and_then(|agent| agent.deadline()),
             self.layouts
                 .as_ref()
@@ -272,6 +277,9 @@ impl<P: Policy> Node<P> {
         let first = outputs.len();
         let mut produced = std::mem::take(&mut self.produced);
         self.take_full_outputs(&mut produced);
+        if self.leaver.is_some() {
+            produced.retain(|it| !departure::is_confirmation(it));
+        }
         self.outbox.pass(
             &mut self.flow.links,
             &mut produced,
@@ -407,6 +415,7 @@ impl<P: Policy> Node<P> {
             }
             NodeMessage::History(message) => self.handle_history(from, *message),
             NodeMessage::Signal(signal) => self.handle_signal(from, signal, now),
+            NodeMessage::Parting(parting) => self.handle_parting(from, parting, now),
         }
     }
 
@@ -433,6 +442,7 @@ impl<P: Policy> Node<P> {
         self.take_stand_in_outputs(now);
         self.release_any(now);
         self.review_queue(now);
+        self.advance_departure();
     }
 
     /// Reports that the peer `node` has become reachable or unreachable.
@@ -442,6 +452,9 @@ impl<P: Policy> Node<P> {
         self.now = now;
         self.forwards.set_reachable(node, reachable);
         self.baselines.forget(node);
+        if let Some(leaver) = &mut self.leaver {
+            leaver.forget(node);
+        }
         // A connection that opens or closes loses the messages in flight.
         self.flow.links.retain(&|peer| peer != node);
         self.outbox.retain(&|peer| peer != node);

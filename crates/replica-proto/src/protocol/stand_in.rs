@@ -86,6 +86,11 @@ impl<P: Policy> StandIn<P> {
         self.owed.keys().copied()
     }
 
+    /// Returns the number of hints that `replica` has yet to confirm.
+    pub(crate) fn owed_to(&self, replica: NodeId) -> usize {
+        self.owed.get(&replica).map_or(0, Handoffs::len)
+    }
+
     /// Returns the time at which the driver must next call
     /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
     pub fn deadline(&self) -> Option<u64> {

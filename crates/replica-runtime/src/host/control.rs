@@ -2,13 +2,13 @@
 
 use crdt::Timestamp;
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
-use replica::protocol::State;
+use replica::protocol::{Departure, State};
 use replica::storage::StorageError;
 use replica::{NodeId, RequestError};
 use std::any::Any;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
@@ -16,9 +16,10 @@ use tokio::time;
 use super::machine::{Keyspace, leader, worst};
 use super::shedding::Gate;
 use super::{LayoutError, Machine};
+use crate::system::lock;
 
 /// How often a leaving node repeats its announcement while peers still wait for its replies.
-const LEAVE_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const LEAVE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A command or notification for a node's [event loop](super::Actor). Unlike a request or a peer's
 /// message, a signal is never dropped, even when the node's input queue is full.
@@ -99,6 +100,7 @@ pub(super) struct Health {
     has_failed: AtomicBool,
     pub(super) storage_failure: OnceLock<StorageError>,
     is_awaited: AtomicBool,
+    departure: Mutex<Option<Departure>>,
     layout: watch::Sender<Option<Arc<Layout>>>,
     pub(super) is_disk_full: AtomicBool,
     pub(super) is_disk_stalled: AtomicBool,
@@ -128,6 +130,14 @@ impl Health {
         self.is_up.store(state == State::Up, Relaxed);
         self.is_awaited
             .store(machine.keyspaces().any(Keyspace::is_awaited), Relaxed);
+        if let Some(departure) = machine.keyspaces().filter_map(Keyspace::departure).max() {
+            let has_failed = state == State::StorageFailed;
+            *lock(&self.departure) = Some(if has_failed {
+                Departure::Failed
+            } else {
+                departure
+            });
+        }
     }
 }
 
@@ -220,11 +230,21 @@ impl Control {
     }
 
     /// Prepares a shutdown: asks the peers to forward their requests to other nodes, and waits
-    /// until no peer expects a reply from this node, and no message waits for room on a link.
+    /// until no peer expects a reply from this node, and none is fetching its data.
     pub async fn leave(&self) {
-        while self.apply(Signal::Leave).await && self.health.is_awaited.load(Relaxed) {
+        while let Some((departure, is_awaited)) = self.announce_departure().await
+            && (is_awaited || departure == Departure::Waiting)
+        {
             time::sleep(LEAVE_INTERVAL).await;
         }
+    }
+
+    /// Tells the peers that this node leaves. Returns how far it has handed over its data and whether a
+    /// peer still expects a reply, or `None` if the node has ended.
+    pub(crate) async fn announce_departure(&self) -> Option<(Departure, bool)> {
+        self.apply(Signal::Leave).await.then_some(())?;
+        let departure = lock(&self.health.departure).unwrap_or(Departure::Done);
+        Some((departure, self.health.is_awaited.load(Relaxed)))
     }
 
     /// Waits until the node's event loop has ended and its store is closed.

@@ -15,6 +15,7 @@ pub(super) struct Links {
     pub(super) peers: Arc<[NodeId]>,
     /// The reachable nodes, including those that are not members.
     pub(super) reachable: BTreeSet<NodeId>,
+    pub(super) has_had_peer: bool,
     pub(super) suspects: Suspects,
     /// The actor, once it runs.
     actor: Option<Control>,
@@ -25,6 +26,7 @@ impl Links {
         Self {
             peers,
             reachable: BTreeSet::new(),
+            has_had_peer: false,
             suspects: Suspects::new(detector),
             actor: None,
         }
@@ -50,6 +52,7 @@ impl Links {
     pub(super) fn set_reachable(&mut self, node: NodeId, is_reachable: bool) {
         if is_reachable {
             self.reachable.insert(node);
+            self.has_had_peer = true;
         } else {
             self.reachable.remove(&node);
         }

@@ -2,7 +2,7 @@
 
 use replica::api::{PartitionId, RequestId};
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
-use replica::protocol::{Counters, MessageOf, Node, NodeOutput, Now, Pressure, State};
+use replica::protocol::{Counters, Departure, MessageOf, Node, NodeOutput, Now, Pressure, State};
 use replica::storage::{StorageError, WriteBatch};
 use replica::{Config, NodeId, Policy, RequestError};
 use std::collections::BTreeMap;
@@ -161,6 +161,9 @@ pub trait Keyspace {
     /// Returns whether a peer still waits for a reply from this node, which is leaving.
     fn is_awaited(&self) -> bool;
 
+    /// Returns how far the node has handed over its data, if it is leaving.
+    fn departure(&self) -> Option<Departure>;
+
     /// Returns the number of keys that hold a value.
     fn key_count(&self) -> usize;
 
@@ -241,6 +244,10 @@ impl<P: Policy> Keyspace for Node<P> {
 
     fn is_awaited(&self) -> bool {
         self.is_awaited()
+    }
+
+    fn departure(&self) -> Option<Departure> {
+        self.departure()
     }
 
     fn key_count(&self) -> usize {

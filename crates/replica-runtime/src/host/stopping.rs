@@ -26,7 +26,7 @@ impl Host {
     /// dropped when this returns, which unlocks the node's data directory if it has one.
     ///
     /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to
-    /// it, and to send the writes that wait for room on its links. It then processes its queued
+    /// it, and for a replica that stays to fetch its writes. It then processes its queued
     /// inputs, closes its store and stops its transport.
     ///
     /// If the disk completes no operation for 20 s, or for `timeout` if that is longer, this logs
@@ -34,16 +34,18 @@ impl Host {
     /// the storage until it has closed the store. [`Control::ended`] waits for that. Loading the
     /// store counts as one operation, and so does each call of a custom [`Disk`](super::Disk).
     pub async fn stop(&self, timeout: Duration) {
-        self.stop_within(timeout, timeout.max(STALL_LIMIT)).await;
+        self.stop_within(Some(timeout), timeout.max(STALL_LIMIT))
+            .await;
     }
 
-    /// Stops the node like [`stop`](Self::stop), with the given limit on one disk operation.
-    pub(crate) async fn stop_within(&self, timeout: Duration, stall_limit: Duration) {
+    /// Stops the node like [`stop`](Self::stop), with the given limit on one disk operation. Without a
+    /// `timeout`, it does not wait for its peers.
+    pub(crate) async fn stop_within(&self, timeout: Option<Duration>, stall_limit: Duration) {
         self.stopping.cancel();
         let _turn = self.stop_turn.lock().await;
         let is_settled = || self.home().is_none_or(|home| home.try_lock().is_ok());
         let has_started = self.wait_until(is_settled, stall_limit).await;
-        if let Some(control) = self.control()
+        if let Some((control, timeout)) = self.control().zip(timeout)
             && time::timeout(timeout, control.leave()).await.is_err()
         {
             tracing::warn!("stopping before other nodes have all replies and writes");

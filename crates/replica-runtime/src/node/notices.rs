@@ -62,6 +62,8 @@ pub(super) enum Event {
     SeedEnd(usize, Option<SeedError>),
     /// The seed with this name has refused the node for this reason.
     Refusal(String, String),
+    /// The node is about to shut down, and has no peer that stays.
+    SeekStayer,
     /// The node shuts down. The sender is dropped once that is announced.
     Leave(oneshot::Sender<()>),
 }
@@ -266,6 +268,11 @@ impl Task {
             Event::Refusal(seed, cause) => {
                 if let Some(gossip) = &mut self.gossip {
                     gossip.handle_refusal(seed, cause);
+                }
+            }
+            Event::SeekStayer => {
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.seek_stayer(host);
                 }
             }
             Event::Leave(_done) => {

@@ -122,7 +122,8 @@ mod tests {
         let [data, copy] = ["data", "copy"].map(|name| root.path().join(name));
         let node = start(&data).await;
         let hang = hung_snapshot(&node, copy.clone()).await;
-        timeout(LIMIT, node.shutdown()).await.expect("it returns");
+        let ended = timeout(LIMIT, node.shutdown()).await.expect("it returns");
+        ended.expect("a node without peers has nothing to hand over");
         assert!(is_locked(&data));
         drop(hang);
         let unlocked = async {
@@ -151,7 +152,8 @@ mod tests {
             }
             drop((store, hang));
         });
-        timeout(LIMIT, node.shutdown()).await.expect("it returns");
+        let ended = timeout(LIMIT, node.shutdown()).await.expect("it returns");
+        ended.expect("a node without peers has nothing to hand over");
         assert!(!is_locked(&data));
         slow_work.join().expect("no panic");
     }

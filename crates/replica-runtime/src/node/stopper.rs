@@ -1,24 +1,44 @@
 //! The task that stops a node: on request, or when the node's runtime drops the task.
 
-use std::sync::Arc;
+use replica::protocol::Departure;
+use replica::{Config, NodeId};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::{self, Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::changes::Changes;
-use super::notices::Notices;
-use crate::host::Host;
+use super::notices::{Event, Notices};
+use crate::host::{Control, Host, LEAVE_INTERVAL};
 
-/// How long a node that shuts down waits to reply to forwarded requests, and to send its writes.
+/// How long a node that shuts down waits to reply to forwarded requests, and to reach a further
+/// gossip member.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A shorter disk operation does not end a shutdown, however short the request timeout is.
 const MIN_STALL_LIMIT: Duration = Duration::from_secs(5);
 
+/// The reason why a node has stopped with writes that no other node may have.
+///
+/// A node with a data directory or a storage backend still has them, and passes them on when it returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShutdownError {
+    /// A replica that stays has stopped fetching, or this node's own storage has failed or hangs.
+    #[error("{0} has stopped before a replica that stays had all its writes")]
+    NotHandedOver(NodeId),
+    /// The node has no disk, and all other replicas of some of its data are unreachable or leave too.
+    #[error("{0} has stopped without a disk, and no reachable replica stays to keep its data")]
+    NobodyStays(NodeId),
+}
+
+type Outcome = Arc<OnceLock<Result<(), ShutdownError>>>;
+
 /// A handle to the task. Dropping it stops the node in the background.
 pub(super) struct Stopper {
     requested: CancellationToken,
     done: CancellationToken,
+    outcome: Outcome,
 }
 
 /// The state of the task. Dropping it ends whatever still runs.
@@ -27,6 +47,9 @@ struct Running {
     changes: Arc<Changes>,
     notices: Arc<Notices>,
     stall_limit: Duration,
+    is_durable: bool,
+    is_gossip: bool,
+    outcome: Outcome,
     _done: DropGuard,
 }
 
@@ -35,26 +58,35 @@ impl Stopper {
     pub(super) fn spawn(
         host: Arc<Host>,
         (changes, notices): (Arc<Changes>, Arc<Notices>),
-        request_timeout: Duration,
+        config: &Config,
     ) -> Self {
         let requested = CancellationToken::new();
         let done = CancellationToken::new();
+        let outcome = Outcome::default();
         let running = Running {
             host,
             changes,
             notices,
-            stall_limit: request_timeout.max(MIN_STALL_LIMIT),
+            stall_limit: Duration::from_millis(config.request_timeout_ms).max(MIN_STALL_LIMIT),
+            is_durable: config.durable,
+            is_gossip: config.gossip.is_some(),
+            outcome: Arc::clone(&outcome),
             _done: done.clone().drop_guard(),
         };
         tokio::spawn(running.stop_when(requested.clone()));
-        Self { requested, done }
+        Self {
+            requested,
+            done,
+            outcome,
+        }
     }
 
     /// Stops the node and waits for that, on any runtime. The node stops even if this future is
     /// dropped.
-    pub(super) async fn stop(&self) {
+    pub(super) async fn stop(&self) -> Result<(), ShutdownError> {
         self.requested.cancel();
         self.done.cancelled().await;
+        self.outcome.get().copied().unwrap_or(Ok(()))
     }
 }
 
@@ -68,18 +100,70 @@ impl Running {
     async fn stop_when(self, requested: CancellationToken) {
         requested.cancelled().await;
         // Gossip members stop dialling one that has left, so its last writes go first.
-        let deadline = Instant::now() + LEAVE_TIMEOUT;
-        if let Some(control) = self.host.control() {
-            let _late = time::timeout_at(deadline, control.leave()).await;
-        }
-        let remaining = deadline.saturating_duration_since(Instant::now());
+        let departure = match self.host.control() {
+            Some(control) => self.hand_over(control).await,
+            None => Departure::Done,
+        };
+        self.note(departure);
         self.notices.leave().await;
-        self.host.stop_within(remaining, self.stall_limit).await;
+        self.host.stop_within(None, self.stall_limit).await;
+    }
+
+    /// Waits for as long as a replica that stays makes progress with this node's data.
+    async fn hand_over(&self, control: &Control) -> Departure {
+        let replies_until = Instant::now() + LEAVE_TIMEOUT;
+        let mut search = None;
+        loop {
+            let announced = time::timeout(MIN_STALL_LIMIT, control.announce_departure()).await;
+            let Ok(Some((departure, is_awaited))) = announced else {
+                return Departure::Failed;
+            };
+            let goes_on = match departure {
+                Departure::Waiting => true,
+                Departure::NobodyStays if self.is_gossip => self.seeks_stayer(&mut search),
+                _ => false,
+            };
+            if !(goes_on || is_awaited && Instant::now() < replies_until) {
+                return departure;
+            }
+            time::sleep(LEAVE_INTERVAL).await;
+        }
+    }
+
+    /// Dials further gossip members, and returns whether one of them may still turn out to stay.
+    /// `search` has the number of members, and until when it must change again.
+    fn seeks_stayer(&self, search: &mut Option<(usize, Instant)>) -> bool {
+        let members = self.notices.rosters.borrow().members().count();
+        if search.is_none_or(|(before, _)| before != members) {
+            self.notices.push(Event::SeekStayer);
+            *search = Some((members, Instant::now() + LEAVE_TIMEOUT));
+        }
+        let reachable = self.host.reachable_nodes().len();
+        reachable + 1 < members && search.is_some_and(|(_, until)| Instant::now() < until)
+    }
+
+    /// Records the result of the shutdown, unless it has one.
+    fn note(&self, departure: Departure) {
+        let node = self.host.node();
+        self.outcome.get_or_init(|| {
+            let error = match departure {
+                _ if !self.host.has_had_peer() => return Ok(()),
+                Departure::Done => return Ok(()),
+                Departure::NobodyStays if self.is_durable => return Ok(()),
+                Departure::NobodyStays => ShutdownError::NobodyStays(node),
+                Departure::Failed | Departure::Waiting => ShutdownError::NotHandedOver(node),
+            };
+            // Nobody gets the result if the last handle was dropped.
+            tracing::warn!(%error, "the node may keep the only copy of some writes");
+            Err(error)
+        });
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
+        // Without its runtime, the node can hand nothing over.
+        self.note(Departure::Failed);
         self.host.stop_without_runtime(self.stall_limit);
         self.changes.local.close();
         self.changes.cluster.close();

@@ -134,7 +134,7 @@ async fn check_cluster(builder: impl Fn(u32) -> Builder) {
     for node in [&first, &second, &third] {
         ready(node).await;
     }
-    third.shutdown().await;
+    third.shutdown().await.expect("the other nodes take over");
     let value = "x".repeat(500_000);
     let written = first.put("key", &value).await;
     written.expect("two of three nodes accept a write");
@@ -156,7 +156,7 @@ async fn check_cluster(builder: impl Fn(u32) -> Builder) {
     let read = fourth.get("key").await.expect("an added node serves");
     assert!(read == Some(value), "an added node lacks the data");
     for node in [first, second, third, fourth] {
-        node.shutdown().await;
+        let _may_be_the_last = node.shutdown().await;
     }
 }
 

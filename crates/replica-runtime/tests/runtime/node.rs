@@ -2,6 +2,7 @@
 
 mod atomic;
 mod backends;
+mod departures;
 mod expiry;
 mod gossip;
 mod joining;

@@ -30,6 +30,7 @@ pub(crate) fn check<P: Stores>(plan: Plan) -> Verdict {
         Trouble::Crowd(clients) => run.serve_a_crowd(clients),
         Trouble::Narrowing(clients) => run.narrow_the_links(clients),
         Trouble::MixedSizes => run.mix_sizes(),
+        Trouble::Departures(spread_ms) => run.leave_together(spread_ms),
     };
     verdict.map_err(|failure| format!("{failure}; KB sent: {}", run.world.describe_traffic()))
 }

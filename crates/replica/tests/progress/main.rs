@@ -16,6 +16,7 @@
 mod awaiting;
 mod checks;
 mod clients;
+mod departures;
 mod network;
 mod plan;
 mod policies;
@@ -145,6 +146,20 @@ fn linearizable_write_is_not_preempted_beside_both_plain_and_atomic_writers() {
 fn slow_ballot_completes_beside_plain_writers_and_faster_ballots() {
     let seeds = [9_102, 16_274, 43_989, 44_757];
     assert_all_pass(seeds.map(|seed| Plan::draw_uneven(Store::Majority, seed)));
+}
+
+#[test]
+fn confirmed_writes_survive_the_departure_of_any_nodes() {
+    let seeds = std::env::var("DEPARTURE_SEEDS").map_or(2, |it| it.parse().expect("a number"));
+    assert_all_pass((0..seeds).flat_map(|seed| {
+        let trouble = Trouble::Departures([0, 300, 3_000][seed as usize % 3]);
+        Store::ALL.map(|store| Plan {
+            seed,
+            nodes: 3 + (seed % 7) as u32,
+            commit_ms: seed % 2 * 20,
+            ..Plan::new(store, 8, 16_000, trouble)
+        })
+    }));
 }
 
 #[test]

@@ -77,6 +77,8 @@ pub(crate) enum Trouble {
     Narrowing(usize),
     /// One node takes twice the writes that the links carry, beside a few small requests.
     MixedSizes,
+    /// Some nodes of an overloaded cluster shut down, within so many milliseconds.
+    Departures(u64),
 }
 
 /// The clients that write one key.

@@ -2,7 +2,9 @@
 
 use crdt::causal::Cell as _;
 use replica::api::{PartitionId, RequestId};
-use replica::protocol::{Message, MessageOf, Node, NodeOutput, Now, Partition, Start, State};
+use replica::protocol::{
+    Departure, Message, MessageOf, Node, NodeOutput, Now, Partition, Start, State,
+};
 use replica::{Config, NodeId, Outcome, Policy, Request, RequestError};
 use std::mem::{Discriminant, discriminant};
 
@@ -142,6 +144,20 @@ impl<P: Policy> World<P> {
                 self.machine(at).link.distances_ms.insert(peer, distance_ms);
             }
         }
+    }
+
+    /// Tells a node to leave, and returns how far it has handed over its data.
+    pub(crate) fn leave(&mut self, id: NodeId) -> Departure {
+        let machine = self.machine(id);
+        machine.node.handle_leave();
+        machine.due_ms = 0;
+        machine.node.departure().expect("the node leaves")
+    }
+
+    /// Ends a node for good. Its messages in flight are lost.
+    pub(crate) fn stop(&mut self, id: NodeId) {
+        self.set_connected(id, false);
+        self.machine(id).busy_until_ms = u64::MAX;
     }
 
     /// Restarts a node without its data.

@@ -233,8 +233,9 @@ fn node_that_shuts_down_keeps_no_push() {
     (0..3).for_each(|key| pair.put(0, key, 64));
     pair.nodes[0].handle_leave();
     pair.take_outputs(0);
+    assert_eq!(pair.keys_in_flight(), [1, 2]);
     pair.put(0, 3, 64);
-    assert_eq!(pair.keys_in_flight(), [1, 2, 1]);
+    assert_eq!(pair.keys_in_flight(), [1, 2], "it takes no further write");
 }
 
 #[test]

@@ -280,6 +280,19 @@ fn question_for_an_epoch_keeps_its_bytes() {
 }
 
 #[test]
+fn report_to_a_leaver_keeps_its_bytes() {
+    let report = replica::protocol::Parting::Report {
+        partition: replica::api::PartitionId(2),
+        number: 5,
+        has_all: false,
+        serves: true,
+        progress: (7, 3),
+    };
+    let report = NodeMessage::<RecordCell, RecordWrite>::Parting(report);
+    assert_eq!(hex(&report), "0b01020500010703");
+}
+
+#[test]
 fn batch_of_pushes_keeps_its_bytes() {
     let listings = kinds()[0].listings().to_vec();
     let batch = Message::Repairs { listings };

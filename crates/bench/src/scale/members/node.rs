@@ -43,7 +43,7 @@ async fn serve_ours(index: u16, mut input: Receiver<usize>) -> Fallible<()> {
             _ = &mut input => break,
         }
     }
-    node.shutdown().await;
+    let _may_be_the_last = node.shutdown().await;
     Ok(())
 }
 

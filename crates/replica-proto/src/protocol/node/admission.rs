@@ -154,10 +154,12 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         // The partition would report a storage failure, which leaves the outcome of a write
-        // unknown. This request has not started, so another replica can take it.
-        if matches!(ticket.origin, Origin::Peer(_))
-            && self.partition(ticket.partition).map(Partition::state) == Some(State::StorageFailed)
-        {
+        // unknown. This request has not started, so another replica can take it. A leaver takes
+        // no further write either.
+        let state = self.partition(ticket.partition).map(Partition::state);
+        let has_failed =
+            matches!(ticket.origin, Origin::Peer(_)) && state == Some(State::StorageFailed);
+        if has_failed || self.leaver.is_some() && ticket.is_write && state.is_some() {
             let error = RequestError::NodeFailed(self.config.node);
             return self.reply_to(ticket.origin, Err(error));
         }

@@ -1,5 +1,6 @@
 //! Graceful shutdown. Peers first turn to other replicas, so that no forwarded write is left with
-//! an unknown outcome. They also get the writes that still wait for room on their links.
+//! an unknown outcome. They also get the writes that still wait for room on their links, and a replica that
+//! stays [takes over](super::departure) the node's data.
 
 use super::{Node, NodeMessage, NodeOutput};
 use crate::api::{NodeId, Policy};
@@ -7,13 +8,16 @@ use crate::api::{NodeId, Policy};
 impl<P: Policy> Node<P> {
     /// Begins a graceful shutdown by asking peers to forward their requests to other replicas.
     ///
-    /// Each peer confirms when it is no longer waiting for a reply from this node. The node keeps
-    /// serving requests in the meantime. Messages may be lost, so call this repeatedly while
-    /// [`is_awaited`](Self::is_awaited) returns `true`.
+    /// Each peer confirms when it is no longer waiting for a reply from this node. The node completes
+    /// the requests that have started and serves reads, but neither takes nor confirms further writes.
+    /// Messages may be lost, so call this repeatedly while [`is_awaited`](Self::is_awaited) returns `true`.
+    /// Keep the node running until its [`departure`](Self::departure) has ended too.
     #[doc(alias = "graceful shutdown")]
     pub fn handle_leave(&mut self) {
         // The node may end before its next deadline.
         self.collect_pushes(false);
+        self.leaver.get_or_insert_default();
+        self.advance_departure();
         let node = self.config.node;
         let nodes = self.config.nodes;
         let others: Vec<NodeId> = match self.layout().filter(|layout| layout.version() > 0) {

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(doc)]
 use super::Node;
-use super::Signal;
 use super::history::{HistoryMessage, Tag};
+use super::{Parting, Signal};
 use crate::api::{Outcome, PartitionId, Policy, Request, RequestError};
 use crate::protocol::{Envelope, LayoutMessage, Partition};
 
@@ -94,6 +94,8 @@ pub enum NodeMessage<C, W> {
         /// The boot ID of the forwarding node.
         asker: u64,
     },
+    /// A message with which a node that shuts down hands its data to a replica that stays.
+    Parting(Parting),
 }
 
 /// The header of a [`NodeMessage::Replication`].

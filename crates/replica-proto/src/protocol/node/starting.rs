@@ -263,6 +263,7 @@ impl<P: Policy> Node<P> {
             origins: hashbrown::HashMap::default(),
             next_request: 0,
             awaited_by: None,
+            leaver: None,
             outputs: Vec::new(),
             taken: Vec::new(),
             placement: config.placement(),

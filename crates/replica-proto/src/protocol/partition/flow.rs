@@ -3,6 +3,7 @@
 use super::coordinator::replicas_needed;
 use super::{Output, Partition, anti_entropy};
 use crate::api::{Command, Level, Mode, NodeId, Policy, Request};
+use crate::protocol::Now;
 use crate::protocol::resending::Unacknowledged;
 
 impl<P: Policy> Partition<P> {
@@ -36,6 +37,14 @@ impl<P: Policy> Partition<P> {
             _ => !request.floor.is_bottom(),
         };
         P::BY_TIME && (reads || request.level == Level::Linearizable)
+    }
+
+    /// Asks the peer `source` for the entries that are missing here, unless it was just asked.
+    pub(crate) fn fetch_from(&mut self, source: NodeId, now: Now) {
+        self.cx.now = now;
+        if self.has_peer(source) {
+            self.cx.request_entries_unless_pending(source);
+        }
     }
 
     pub(crate) fn has_peer(&self, node: NodeId) -> bool {

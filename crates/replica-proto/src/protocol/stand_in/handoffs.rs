@@ -24,6 +24,10 @@ pub(super) struct Handoffs {
 }
 
 impl Handoffs {
+    pub(super) fn len(&self) -> usize {
+        self.unsent.len() + self.sent.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.unsent.is_empty() && self.sent.is_empty()
     }

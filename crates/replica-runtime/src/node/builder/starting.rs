@@ -82,13 +82,12 @@ impl Builder {
         let is_timestamped = config.clock == ClockKind::Caller;
         let tombstone_age = self.tombstone_age.filter(|_| is_timestamped);
         let host = Host::new(self.node, peers, detector, home, service.clone());
-        let timeout = Duration::from_millis(config.request_timeout_ms);
         let engine = Engine {
             clock: SharedHybridClock::new(clock),
             stopper: Stopper::spawn(
                 Arc::clone(&host),
                 (Arc::clone(&service.changes), Arc::clone(&service.notices)),
-                timeout,
+                &config,
             ),
             host,
             writers: Writers::new(config.placement()),
@@ -106,7 +105,7 @@ impl Builder {
         let node = Node::new(Arc::new(engine));
         if let Err(error) = started {
             // Releases the directory and the port before the caller tries again.
-            node.shutdown().await;
+            let _has_no_new_writes = node.shutdown().await;
             return Err(error);
         }
         if let Some(age) = tombstone_age {

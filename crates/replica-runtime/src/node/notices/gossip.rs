@@ -180,6 +180,11 @@ impl Gossip {
         outbox.flush(&mut self.members, true);
     }
 
+    pub(super) fn seek_stayer(&mut self, host: &Host) {
+        self.members.seek_stayer();
+        self.dial(host);
+    }
+
     /// Announces the node's departure.
     pub(super) fn leave(&mut self, outbox: &Outbox) {
         self.members.leave();

@@ -33,7 +33,7 @@ async fn gossip_nodes_replicate_after_their_only_listed_peer_stops() -> TestResu
         nodes.push(start(id).await?);
     }
     until(async || nodes.iter().all(|it| it.status().learned_peers.len() > 1)).await;
-    first.shutdown().await;
+    first.shutdown().await.ok();
     for node in &nodes {
         node.put(node.id().to_string(), &text("v")).await?;
     }
@@ -51,7 +51,7 @@ async fn halves_that_were_apart_converge_without_their_seed() -> TestResult {
         nodes.push(start_on(&network, id).await);
     }
     until(async || nodes.iter().all(|it| it.status().learned_peers.len() > 3)).await;
-    seed.shutdown().await;
+    seed.shutdown().await.ok();
 
     network.split(true);
     nodes[0].put("even", "v").await?;
@@ -75,7 +75,7 @@ async fn first_write_after_a_restart_without_data_wins_even_if_the_node_is_cut_o
             node.put("key", "1: old").await?;
         }
         until(async || other.status().keys == 1).await;
-        node.shutdown().await;
+        node.shutdown().await.ok();
 
         network.split(true);
         let node = start_on(&network, 2).await;

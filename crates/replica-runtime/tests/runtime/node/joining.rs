@@ -26,18 +26,18 @@ async fn joined_node_restarts_from_its_directory_and_rejoins_after_losing_it() -
     assert_eq!(node.status().keys, 0);
 
     // It is not a member yet, so only its directory knows the others.
-    node.shutdown().await;
+    node.shutdown().await.ok();
     let node = disk(4, alone(4)).start::<Text>().await?;
     cluster.change(Change::new().replace(3, 4)).await?;
     assert_eq!(node.local_keys("").await?, ["k"]);
 
-    node.shutdown().await;
+    node.shutdown().await.ok();
     cluster.stop(3).await;
     let without_seed = disk(4, alone(4)).join(cluster.address(3));
     let node = without_seed.start::<Text>().await?;
     node.put("k", &text("w")).await?;
 
-    node.shutdown().await;
+    node.shutdown().await.ok();
     std::fs::remove_dir_all(root.path().join("4"))?;
     let wiped = disk(4, alone(4)).join(cluster.address(2));
     let node = wiped.start::<Text>().await?;
@@ -45,7 +45,7 @@ async fn joined_node_restarts_from_its_directory_and_rejoins_after_losing_it() -
     cluster.stop(1).await;
     until_reaches(&node, 1).await;
     assert_eq!(node.get("k").await?, Some(text("w")));
-    node.shutdown().await;
+    node.shutdown().await.ok();
     cluster.shutdown().await;
     Ok(())
 }
@@ -76,7 +76,7 @@ async fn founding_node_moves_to_another_address_without_a_restart_of_the_others(
     cluster.stop(1).await;
     until_reaches(cluster.node(2), 1).await;
     cluster.node(2).put("k", &text("w")).await?;
-    moved.shutdown().await;
+    moved.shutdown().await.ok();
     cluster.shutdown().await;
     Ok(())
 }
@@ -108,7 +108,7 @@ async fn refused_node_is_told_why_and_stores_nothing() -> TestResult {
 
     let other = Cluster::<Text>::start_with(1, patient).await;
     let node = joining(3, other.address(1)).start::<Text>().await?;
-    node.shutdown().await;
+    node.shutdown().await.ok();
     let error = join_error(joining(3, seed).start().await);
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error}");
     cluster.node(2).put("k", &text("v")).await?;
@@ -126,7 +126,7 @@ async fn wiped_founder_stops_its_second_cluster_when_a_node_with_data_starts() -
     cluster
         .change(Change::new().add(2).replication_factor(2))
         .await?;
-    node.shutdown().await;
+    node.shutdown().await.ok();
     cluster.stop(1).await;
     std::fs::remove_dir_all(root.path().join("1"))?;
     cluster.restart(1).await;
@@ -142,7 +142,7 @@ async fn wiped_founder_stops_its_second_cluster_when_a_node_with_data_starts() -
         .await
         .expect_err("it must not serve");
     assert!(error.to_string().contains("a second cluster"), "{error}");
-    node.shutdown().await;
+    node.shutdown().await.ok();
     Ok(())
 }
 
@@ -156,7 +156,7 @@ async fn sole_node_keeps_serving_when_a_node_of_an_unrelated_cluster_dials_it() 
     let stranger = stranger.start::<Text>().await?;
     until(async || matches!(stranger.local_keys("").await, Err(Error::Mismatch { .. }))).await;
     sole.node(1).put("k", &text("v")).await?;
-    stranger.shutdown().await;
+    stranger.shutdown().await.ok();
     Ok(())
 }
 

@@ -162,7 +162,7 @@ async fn cluster_goes_from_1_to_3_to_5_to_4_nodes_with_no_failed_or_lost_write()
     until(async || listed() == [3, 4, 5].map(NodeId)).await;
     let removed = nodes[0].status();
     assert_eq!((removed.state, removed.keys), (NodeState::Up, 0));
-    nodes[0].shutdown().await;
+    nodes[0].shutdown().await.ok();
     let mut sum = 0;
     for key in 0..KEYS {
         sum += nodes[4]

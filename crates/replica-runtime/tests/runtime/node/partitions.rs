@@ -46,7 +46,7 @@ async fn default_founder_keeps_the_single_partition_of_its_directory_or_its_peer
         assert_eq!(read.await?, Some(text("v")), "{home}");
         assert!(reader.token().partitions().all(|it| it.0 == 0), "{home}");
         assert_eq!(node.invite(4)?.terms.partitions, 1, "{home}");
-        node.shutdown().await;
+        node.shutdown().await.ok();
     }
     cluster.shutdown().await;
     Ok(())

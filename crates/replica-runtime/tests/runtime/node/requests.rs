@@ -80,7 +80,7 @@ async fn renamed_type_with_a_new_field_reads_old_values() -> Result<(), Error> {
             name: text("Ada")
         })
     );
-    upgraded.shutdown().await;
+    upgraded.shutdown().await.ok();
 
     let wrong = cluster
         .builder(3)

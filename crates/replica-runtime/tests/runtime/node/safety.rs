@@ -41,8 +41,20 @@ async fn node_beyond_loopback_needs_protection_and_a_name_and_stores_nothing_wit
         }
         assert!(!data.exists());
         let named = || kind().in_memory().cluster_name("shop");
-        named().secret(OLD).start::<Text>().await?.shutdown().await;
-        named().insecure().start::<Text>().await?.shutdown().await;
+        named()
+            .secret(OLD)
+            .start::<Text>()
+            .await?
+            .shutdown()
+            .await
+            .ok();
+        named()
+            .insecure()
+            .start::<Text>()
+            .await?
+            .shutdown()
+            .await
+            .ok();
     }
     Ok(())
 }

@@ -138,7 +138,7 @@ async fn node_of_another_value_type_is_refused_by_its_peers() {
         until(async || trouble().contains("PnCounter")).await;
         assert_eq!(cluster.node(1).put("k", &text("v")).await, Ok(()));
 
-        stranger.shutdown().await;
+        stranger.shutdown().await.ok();
         cluster.restart(3).await;
         until(async || cluster.node(3).get("k").await == Ok(Some(text("v")))).await;
         until(async || cluster.node(1).status().peers[1].trouble.is_none()).await;

@@ -56,7 +56,7 @@ async fn shut_down_while_hung(policy: SyncPolicy) -> TestResult {
     let node = start(builder()).await;
     put(&node).await;
     let resume = hang(&node).await;
-    timeout(LIMIT, node.shutdown()).await?;
+    timeout(LIMIT, node.shutdown()).await?.ok();
     assert_eq!(node.status().state, NodeState::Stopped);
     assert!(matches!(node.get("k").await, Err(Error::Stopped)));
     let refusal = builder().start::<Text>().await.expect_err("it may write");
@@ -72,7 +72,7 @@ async fn shut_down_while_hung(policy: SyncPolicy) -> TestResult {
     let next = next.expect("it has started");
     next.ready().await?;
     assert_eq!(next.get("k").await?, Some(text("v")));
-    next.shutdown().await;
+    next.shutdown().await.ok();
     Ok(())
 }
 
@@ -117,8 +117,8 @@ fn end_of_the_runtime_stops_the_node_and_unlocks_its_directory() -> TestResult {
                     "{policy:?}"
                 );
                 assert!(timeout(LIMIT, changes.recv()).await?.is_none());
-                timeout(LIMIT, kept.shutdown()).await?;
-                next.shutdown().await;
+                timeout(LIMIT, kept.shutdown()).await?.ok();
+                next.shutdown().await.ok();
                 TestResult::Ok(())
             })?;
         }
@@ -154,7 +154,7 @@ fn assert_peer_gets_the_last_writes(builders: impl Fn([TcpListener; 2]) -> [Buil
             for key in 0..keys {
                 writer.put(key.to_string(), vec![7; bytes]).await?;
             }
-            writer.shutdown().await;
+            writer.shutdown().await.ok();
             TestResult::Ok(())
         };
         let own = runtime::Builder::new_current_thread().enable_all().build();
@@ -199,7 +199,7 @@ async fn calls_during_a_shutdown_say_that_the_node_has_stopped() {
                 }
             }
         });
-        node.shutdown().await;
+        node.shutdown().await.ok();
         assert_eq!(writer.await.expect("no panic"), Error::Stopped);
     }
 }

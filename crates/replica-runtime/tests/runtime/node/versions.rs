@@ -63,7 +63,7 @@ async fn older_node_refuses_to_drop_a_field_of_a_lattice() -> TestResult {
     assert_eq!(new.get("k").await?.and_then(|it| it.more.stars), Some(5));
     assert!(format!("{:?}", old.status()).contains("drop_unknown_fields"));
 
-    old.shutdown().await;
+    old.shutdown().await.ok();
     let old: Node<Score<Old>> = cluster.builder(3).drop_unknown_fields().start().await?;
     old.update("k", |score| score.best = Max::of(3)).await?;
     assert_eq!(new.get("k").await?.map(|it| it.more.stars), Some(None));
@@ -90,7 +90,7 @@ async fn older_node_refuses_to_drop_a_field_atomically_but_can_delete() -> TestR
     assert!(old.update("k", Option::take).await?.is_some());
 
     cluster.node(1).put("k", &starred).await?;
-    old.shutdown().await;
+    old.shutdown().await.ok();
     let builder = cluster.builder(3).drop_unknown_fields();
     let old: Node<LastWriterWins<Score<Old>>> = builder.start().await?;
     old.update("k", |score| *score = Some(raised.clone()))

@@ -373,7 +373,7 @@ fn node_messages<P: Frozen>() -> Vec<MessageOf<P>> {
             .map(|(number, result)| NodeMessage::Answer { number, result }),
     );
     all.extend([NodeMessage::Leaving, NodeMessage::Farewell]);
-    check_all_kinds_but_last(&all, 5);
+    check_all_kinds_but_last(&all, 6);
     all
 }
 

@@ -47,7 +47,7 @@ async fn copies_form_a_cluster_around_a_named_seed_that_starts_last_and_goes_awa
     // The seed has had a link to every node.
     until(async || nodes.iter().all(|it| it.status().learned_peers.len() <= 8)).await;
 
-    nodes.pop().expect("the seed").shutdown().await;
+    nodes.pop().expect("the seed").shutdown().await.ok();
     until_all_list_each_other(&nodes).await;
     for node in &nodes {
         node.put(node.id().to_string(), "v").await?;
@@ -75,7 +75,7 @@ async fn stream_starts_from_the_list_and_tells_a_shutdown_from_a_crash() -> Test
         panic!("a member has joined");
     };
     assert_eq!(member.id, leaving.id());
-    leaving.shutdown().await;
+    leaving.shutdown().await.ok();
     assert_eq!(events.recv().await, Some(MemberEvent::Left(member)));
 
     let runtime = tokio::runtime::Runtime::new()?;
@@ -87,7 +87,7 @@ async fn stream_starts_from_the_list_and_tells_a_shutdown_from_a_crash() -> Test
     assert_eq!(member.id, crashing.id());
     assert_eq!(events.recv().await, Some(MemberEvent::Failed(member)));
 
-    node.shutdown().await;
+    node.shutdown().await.ok();
     assert_eq!(events.recv().await, None);
     Ok(())
 }
@@ -125,7 +125,7 @@ async fn node_keeps_its_id_in_its_directory_and_a_copy_takes_another() -> TestRe
     let node = start(1).await?;
     node.put("kept", &text("v")).await?;
     let id = node.id();
-    node.shutdown().await;
+    node.shutdown().await.ok();
     std::fs::create_dir(root.path().join("2"))?;
     for file in std::fs::read_dir(root.path().join("1"))? {
         let file = file?;
@@ -139,7 +139,7 @@ async fn node_keeps_its_id_in_its_directory_and_a_copy_takes_another() -> TestRe
     until_all_list_each_other(&nodes).await;
     assert_eq!(nodes[1].id(), id);
     // The twins must also replicate without a third node.
-    nodes.remove(0).shutdown().await;
+    nodes.remove(0).shutdown().await.ok();
     until_all_list_each_other(&nodes).await;
     for node in &nodes {
         node.put(node.id().to_string(), &text("v")).await?;

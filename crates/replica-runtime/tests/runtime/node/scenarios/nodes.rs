@@ -173,7 +173,7 @@ impl<V: Value> Drop for Nodes<V> {
     fn drop(&mut self) {
         lock(&self.network).cuts.clear();
         for node in self.cluster.nodes() {
-            self.runtime.block_on(node.shutdown());
+            self.runtime.block_on(node.shutdown()).ok();
         }
     }
 }
