@@ -249,6 +249,9 @@ impl<P: Policy> Engine<P> {
             submitted => submitted?,
         }
         match reply.await {
+            Ok(Err(RequestError::NodeFailed(node))) if node == self.config.node => {
+                Err(Error::Stopped)
+            }
             Ok(result) => Ok(result?),
             Err(_) if request.command.is_write() => {
                 Err(RequestError::NodeFailedUnderWrite(self.config.node).into())

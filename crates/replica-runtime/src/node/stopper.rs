@@ -25,10 +25,16 @@ const MIN_STALL_LIMIT: Duration = Duration::from_secs(5);
 #[non_exhaustive]
 pub enum ShutdownError {
     /// A replica that stays has stopped fetching, or this node's own storage has failed or hangs.
-    #[error("{0} has stopped before a replica that stays had all its writes")]
+    #[error(
+        "{0} has stopped before a replica that stays had all its writes; if it has a disk, \
+         start it again"
+    )]
     NotHandedOver(NodeId),
     /// The node has no disk, and all other replicas of some of its data are unreachable or leave too.
-    #[error("{0} has stopped without a disk, and no reachable replica stays to keep its data")]
+    #[error(
+        "{0} has stopped without a disk, and no reachable replica stays to keep its data; keep \
+         one replica running, or set `data_dir`"
+    )]
     NobodyStays(NodeId),
 }
 
@@ -114,7 +120,7 @@ impl Running {
         let replies_until = Instant::now() + LEAVE_TIMEOUT;
         let mut search = None;
         loop {
-            let announced = time::timeout(MIN_STALL_LIMIT, control.announce_departure()).await;
+            let announced = time::timeout(self.stall_limit, control.announce_departure()).await;
             let Ok(Some((departure, is_awaited))) = announced else {
                 return Departure::Failed;
             };
@@ -139,7 +145,13 @@ impl Running {
             *search = Some((members, Instant::now() + LEAVE_TIMEOUT));
         }
         let reachable = self.host.reachable_nodes().len();
-        reachable + 1 < members && search.is_some_and(|(_, until)| Instant::now() < until)
+        let may_find_one = reachable + 1 < members || self.is_joining();
+        may_find_one && search.is_some_and(|(_, until)| Instant::now() < until)
+    }
+
+    /// Returns whether this is a gossip node whose seeds may still lead it to a cluster.
+    fn is_joining(&self) -> bool {
+        self.is_gossip && !self.notices.standing.borrow().has_synced
     }
 
     /// Records the result of the shutdown, unless it has one.
@@ -147,7 +159,7 @@ impl Running {
         let node = self.host.node();
         self.outcome.get_or_init(|| {
             let error = match departure {
-                _ if !self.host.has_had_peer() => return Ok(()),
+                _ if !self.host.has_had_peer() && !self.is_joining() => return Ok(()),
                 Departure::Done => return Ok(()),
                 Departure::NobodyStays if self.is_durable => return Ok(()),
                 Departure::NobodyStays => ShutdownError::NobodyStays(node),

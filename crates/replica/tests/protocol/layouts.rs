@@ -3,6 +3,7 @@
 mod changes;
 mod conditions;
 mod copies;
+mod departures;
 mod drivers;
 mod lost_disks;
 mod migration;

@@ -158,8 +158,10 @@ impl<P: Policy> Node<P> {
             _ => Departure::Waiting,
         };
         let states = self
-            .partitions()
-            .map(|(id, it)| leaver.state_of(id, it, now_ms));
+            .partitions
+            .iter()
+            .filter(|(_, it)| it.may_have_written())
+            .map(|(id, it)| leaver.state_of(*id, it, now_ms));
         states.chain([of_hints]).max()
     }
 
@@ -179,7 +181,7 @@ impl<P: Policy> Node<P> {
             leaver.hints = (hints, now_ms);
         }
 
-        for (&id, partition) in self.partitions.iter().filter(|(_, it)| it.is_owner()) {
+        for (&id, partition) in (self.partitions.iter()).filter(|(_, it)| it.may_have_written()) {
             if !leaver
                 .targets
                 .get(&id)

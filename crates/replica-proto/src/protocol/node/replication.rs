@@ -16,6 +16,11 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         let is_hint = matches!(envelope.message, Message::Hint(_));
+        // Further hints would delay the departure without limit.
+        let is_keep = matches!(envelope.message, Message::Hint(HintMessage::Keep { .. }));
+        if is_keep && self.leaver.is_some() {
+            return;
+        }
         let partition = self.partitions.get_mut(&id);
         let Some(partition) = partition.filter(|p| !is_for_stand_in(&envelope, p.is_owner()))
         else {

@@ -272,6 +272,10 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         match route {
+            // The write has waited since before the node began to leave.
+            Route::Local if self.leaver.is_some() && request.command.is_write() => {
+                self.reply_to(origin, Err(RequestError::NodeFailed(self.config.node)));
+            }
             Route::Local => {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);

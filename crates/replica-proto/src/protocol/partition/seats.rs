@@ -114,6 +114,11 @@ impl<P: Policy> Partition<P> {
         self.cx.members.has_role(Role::Owner)
     }
 
+    /// Returns whether this node is an owner, or was one before a plan that has not settled.
+    pub(crate) fn may_have_written(&self) -> bool {
+        self.is_owner() || self.cx.members.has_role(Role::Leaver)
+    }
+
     /// Returns whether this node has all that its seat acknowledged.
     pub(crate) const fn is_whole(&self) -> bool {
         self.lifecycle.is_whole()

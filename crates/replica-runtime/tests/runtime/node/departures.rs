@@ -84,3 +84,22 @@ async fn last_node_fails_only_without_a_disk_and_after_it_had_a_peer() -> TestRe
     alone.node(1).put("key", &text("value")).await?;
     Ok(alone.node(1).shutdown().await?)
 }
+
+#[tokio::test]
+async fn gossip_node_that_stops_before_its_first_link_hands_its_write_over() -> TestResult {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let seed = listener.local_addr()?;
+    let builder = || patient(0, Node::gossip([seed]));
+    let stayer: Node<Text> = builder().listener(listener).start().await?;
+    let brief: Node<Text> = builder().listen("127.0.0.1:0").start().await?;
+    brief.put("key", &text("value")).await?;
+    brief.shutdown().await?;
+    assert_eq!(stayer.get("key").await?, Some(text("value")));
+
+    stayer.shutdown().await.ok();
+    let late: Node<Text> = builder().listen("127.0.0.1:0").start().await?;
+    late.put("key", &text("value")).await?;
+    let lost = ShutdownError::NobodyStays(late.id());
+    assert_eq!(late.shutdown().await, Err(lost));
+    Ok(())
+}
