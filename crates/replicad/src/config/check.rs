@@ -162,6 +162,11 @@ impl Settings {
                 });
             }
         }
+        // A port without TLS has its error already.
+        if self.admits_any_client() && self.tls.clients.cert.is_some() && !self.listen.insecure {
+            let address = self.listen.clients.clone();
+            errors.push(SettingsError::NoAuthentication { address });
+        }
         let metrics = self.metrics.listen.as_deref();
         let clients = &self.listen.clients[..];
         let peers = &self.listen.peers[..];
@@ -178,6 +183,14 @@ impl Settings {
                 });
             }
         }
+    }
+
+    /// Returns whether other machines can connect with neither a password nor a certificate.
+    fn admits_any_client(&self) -> bool {
+        !is_loopback(&self.listen.clients)
+            && self.auth.password_hash.is_none()
+            && self.auth.password_file.is_none()
+            && self.tls.clients.ca.is_none()
     }
 
     /// Returns each port's setting, its address, whether it has TLS, and the settings that enable
@@ -362,7 +375,7 @@ impl Settings {
                 self.listen.peers, own.address
             ));
         }
-        if self.auth.password_hash.is_none() && !is_loopback(&self.listen.clients) {
+        if self.admits_any_client() {
             said.push(
                 "auth.password_hash: no password is set, so clients can connect without one".into(),
             );

@@ -114,6 +114,16 @@ pub enum SettingsError {
         /// The key of the missing setting.
         needs: &'static str,
     },
+    /// Clients on other machines need no password or certificate, and `listen.insecure` is off.
+    #[error(
+        "listen.clients is {address}, where anyone could read and delete all data: set \
+         auth.password_hash or tls.clients.ca, or set listen.insecure = true if you trust the \
+         network"
+    )]
+    NoAuthentication {
+        /// The address to listen on.
+        address: String,
+    },
     /// A non-loopback address has no TLS, and `listen.insecure` is off.
     #[error(
         "{key} is {address}, a non-loopback address without TLS: set {certificates}, or set \

@@ -211,8 +211,8 @@ settings! {
         /// Counters, sets and hashes are rejected at level "linearizable".
         default_level: #[serde(deserialize_with = "level")] Level =
             Choice(&["one", "quorum", "all", "linearizable"]), Preset("\"quorum\"");
-        /// Allow listening on non-loopback addresses without TLS. Anyone who can reach an unencrypted peer port can read and
-        /// modify all data.
+        /// Allow listening on non-loopback addresses without TLS, and without a password or client certificates. Anyone who
+        /// can reach such a port can read and modify all data.
         insecure: bool = Boolean, Preset("false");
     }
 
@@ -247,7 +247,8 @@ settings! {
     /// The section `[auth]`: client authentication.
     pub struct Auth in "auth" {
         /// Hash of the password that clients must send with AUTH. Generate the hash with `replicad password`. If this
-        /// setting and password_file are unset, clients need no password.
+        /// setting and password_file are unset, clients need no password. That requires a loopback address, tls.clients.ca
+        /// or listen.insecure.
         password_hash: #[serde(default)] Option<String> = Hash, Example("\"$argon2id$...\"");
         /// File whose first line is the password. Subcommands that are given this configuration with --config send that
         /// password. The node requires it of clients, unless password_hash is set.

@@ -399,6 +399,28 @@ fn settings_that_do_not_fit_together_are_refused() {
 }
 
 #[test]
+fn encrypted_client_port_beyond_loopback_needs_a_password_or_client_certificates() {
+    let open = |listen: &str, more: &str| {
+        format!(
+            "[listen]\nclients = \"0.0.0.0:1\"\n{listen}\n\
+             [tls.clients]\ncert = \"c\"\nkey = \"k\"\n{more}"
+        )
+    };
+    let error = wrong_with(&open("", ""));
+    for part in ["auth.password_hash", "tls.clients.ca", "listen.insecure"] {
+        assert!(error.contains(part), "{error}");
+    }
+    for more in [
+        open("insecure = true", ""),
+        open("", "ca = \"a\""),
+        open("", "[auth]\npassword_file = \"p\""),
+    ] {
+        let settings = read(&format!("{SMALL}{more}")).expect("it is valid");
+        assert_eq!(settings.check(), Ok(()), "{more}");
+    }
+}
+
+#[test]
 fn insecure_ports_can_be_asked_for_and_what_that_gives_up_is_said() {
     let more = "[listen]\nclients = \"0.0.0.0:1\"\npeers = \"0.0.0.0:2\"\ninsecure = true\n\
                 [store]\nwrite_quorum = 1\nread_quorum = 1\n[storage]\nsync = \"none\"";
