@@ -10,7 +10,8 @@ use replica_runtime::disk::{SnapshotReport, StoreOwner, read_snapshot_manifest, 
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotOptions {
-    /// The snapshot directory to create, as an absolute path on the node's machine.
+    /// The name of the snapshot. The node creates it in its storage.snapshot_dir, which is
+    /// `snapshots` in the data directory by default.
     directory: PathBuf,
     #[command(flatten)]
     query: Query,

@@ -272,8 +272,8 @@ settings! {
         /// Minimum free disk space. With less free space, the node rejects writes but still serves reads. The node preallocates
         /// a quarter of this amount in the file store.reserve.
         reserve_bytes: u64 = Integer(0, 1 << 50, "bytes"), Preset("268435456");
-        /// If set, `replicad snapshot` can create snapshots only inside this directory. If unset, a client can create a
-        /// snapshot wherever the process has write access.
+        /// The only directory in which `replicad snapshot` can create snapshots. It must exist, preferably on a separate disk.
+        /// The default is the directory "snapshots" in node.data_dir.
         snapshot_dir: #[serde(default)] Option<PathBuf> =
             Path, Example("\"/var/backups/replicad\"");
         /// Size of the storage engine's page cache. Requests are served from memory, so only checkpoints and snapshots use it.

@@ -30,7 +30,8 @@ pub struct NetworkOptions {
     pub port: u16,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// The only directory in which clients may create snapshots. `None` allows any directory.
+    /// The only directory in which clients may create snapshots. `None` means a directory in
+    /// `data_dir`.
     pub snapshot_dir: Option<PathBuf>,
     /// Detects peers that are connected but unresponsive, so that requests avoid them. `None` never
     /// suspects a peer.

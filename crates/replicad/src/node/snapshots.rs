@@ -7,10 +7,16 @@ use std::path::{Component, Path, PathBuf};
 use super::backend::{NodeBackend, other};
 use crate::backend::AdminError;
 
+/// Where snapshots go in the data directory, unless `storage.snapshot_dir` is set.
+const DEFAULT_DIRECTORY: &str = "snapshots";
+
 /// Saves all of a node's state, and then copies its store to the new directory `to`.
 pub(super) async fn snapshot(of: NodeBackend, to: PathBuf) -> Result<SnapshotReport, AdminError> {
     let node = of.options.node();
-    let to = place(of.options.snapshot_dir.as_deref(), &to).map_err(other)?;
+    let default = || of.options.data_dir.join(DEFAULT_DIRECTORY);
+    let allowed = of.options.snapshot_dir.clone().unwrap_or_else(default);
+    let allowed = std::path::absolute(allowed).map_err(other)?;
+    let to = place(&allowed, &to).map_err(other)?;
     let store = of.cluster.store(node).ok_or_else(|| {
         other("the node has no store: it has not joined a cluster yet, or it has failed")
     })?;
@@ -21,14 +27,21 @@ pub(super) async fn snapshot(of: NodeBackend, to: PathBuf) -> Result<SnapshotRep
     if let Some(inbox) = of.cluster.inbox(node) {
         inbox.control().apply(Signal::Save).await;
     }
-    let made = tokio::task::spawn_blocking(move || store.snapshot(&to)).await;
-    let report = made.map_err(other)?.map_err(other)?;
+    // A configured directory that is missing may be on a disk that is not mounted.
+    let is_default = of.options.snapshot_dir.is_none();
+    let made = tokio::task::spawn_blocking(move || {
+        if is_default {
+            replica_runtime::disk::create_directory(&allowed).map_err(other)?;
+        }
+        store.snapshot(&to).map_err(other)
+    });
+    let report = made.await.map_err(other)??;
     tracing::info!(%node, path = %report.path.display(), "a snapshot was made");
     Ok(report)
 }
 
-/// Resolves the path that a client has given. If `allowed` is set, the path must be inside it.
-fn place(allowed: Option<&Path>, to: &Path) -> Result<PathBuf, String> {
+/// Resolves the path that a client has given. It must be inside `allowed`.
+fn place(allowed: &Path, to: &Path) -> Result<PathBuf, String> {
     let is_plain = |component| !matches!(component, Component::ParentDir | Component::CurDir);
     if !to.components().all(is_plain) || to.file_name().is_none() {
         return Err(format!(
@@ -37,23 +50,15 @@ fn place(allowed: Option<&Path>, to: &Path) -> Result<PathBuf, String> {
             to.display()
         ));
     }
-    match allowed {
-        None if to.is_absolute() => Ok(to.to_owned()),
-        None => Err(format!(
-            "{} is not an absolute path; give an absolute path on the node's machine",
-            to.display()
-        )),
-        Some(allowed) => {
-            let path = allowed.join(to);
-            if path.starts_with(allowed) && path != allowed {
-                Ok(path)
-            } else {
-                Err(format!(
-                    "snapshots of this node must be created inside {} (storage.snapshot_dir)",
-                    allowed.display()
-                ))
-            }
-        }
+    let path = allowed.join(to);
+    if path.starts_with(allowed) && path != allowed {
+        Ok(path)
+    } else {
+        Err(format!(
+            "snapshots of this node must be created inside {}; give only a name, or change \
+             storage.snapshot_dir",
+            allowed.display()
+        ))
     }
 }
 
@@ -63,17 +68,20 @@ mod tests {
 
     #[test]
     fn a_snapshot_stays_where_it_is_allowed() {
-        let place =
-            |allowed: Option<&str>, to: &str| place(allowed.map(Path::new), Path::new(to)).ok();
-        let is = |path: &str| Some(PathBuf::from(path));
-        assert_eq!(place(None, "/backup/one"), is("/backup/one"));
-        assert_eq!(place(None, "one"), None);
-        assert_eq!(place(None, "/backup/../etc/one"), None);
-        assert_eq!(place(None, "/"), None);
-        assert_eq!(place(Some("/backup"), "one"), is("/backup/one"));
-        assert_eq!(place(Some("/backup"), "/backup/one"), is("/backup/one"));
-        for outside in ["/etc/one", "../one", "/backup", "", "/backup-2/one"] {
-            assert_eq!(place(Some("/backup"), outside), None, "{outside}");
+        let place = |to: &str| place(Path::new("/backup"), Path::new(to)).ok();
+        for inside in ["one", "/backup/one"] {
+            assert_eq!(place(inside), Some(PathBuf::from("/backup/one")));
+        }
+        for outside in [
+            "/",
+            "/backup/../etc",
+            "/etc/one",
+            "../one",
+            "/backup",
+            "",
+            "/backup-2/one",
+        ] {
+            assert_eq!(place(outside), None, "{outside}");
         }
     }
 }

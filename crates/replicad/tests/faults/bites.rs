@@ -133,7 +133,7 @@ fn incarnation(cluster: &Cluster, node: u32) -> Option<String> {
 
 /// Whether a node's clock shows another time than this one: a snapshot says when it was made.
 fn is_off(cluster: &Cluster, node: u32) -> bool {
-    let to = cluster.disk(node).join("clock-shown");
+    let to = cluster.data(node).join("snapshots/clock-shown");
     let mut command = cmd("REPLICAD");
     command.arg("SNAPSHOT").arg(to.to_string_lossy().as_ref());
     let made: RedisResult<String> = cluster.ask(node, &command);

@@ -108,7 +108,8 @@ fn assert_private(path: &Path) {
 #[test]
 fn data_directories_and_snapshots_are_accessible_only_to_their_owner() {
     let directory = temporary();
-    let [data, snapshot, restored] = ["a/data", "b", "c"].map(|name| directory.path().join(name));
+    let [data, snapshot, restored] =
+        ["a/data", "a/data/snapshots/b", "c"].map(|name| directory.path().join(name));
     let process = Process::start(&data);
     let port = process.port.to_string();
     process.ask(1, &[b"SET", b"k", b"v"]);
@@ -121,7 +122,21 @@ fn data_directories_and_snapshots_are_accessible_only_to_their_owner() {
         "--data-dir",
         utf8(&restored),
     ]));
-    for name in ["a", "b", "c"] {
+    for name in ["a", "c"] {
         assert_private(&directory.path().join(name));
     }
+}
+
+#[test]
+fn client_cannot_place_a_snapshot_outside_the_default_directory() {
+    let directory = temporary();
+    let [data, outside] = ["data", "outside"].map(|name| directory.path().join(name));
+    let process = Process::start(&data);
+    let port = process.port.to_string();
+    let refused = run(&["snapshot", utf8(&outside), "--port", &port]);
+    assert!(!refused.status.success() && !outside.exists());
+    done(run(&["snapshot", "monday", "--port", &port]));
+    assert!(data.join("snapshots/monday/snapshot.json").exists());
+    process.stop();
+    Process::start(&data).stop();
 }

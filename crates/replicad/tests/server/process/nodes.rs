@@ -34,6 +34,7 @@ impl Setup for ConfigFiles {
     fn start_command(cluster: &Cluster, i: usize) -> Command {
         let mut command = replicad(&["start", "--config"]);
         command.arg(cluster.config(i)).stdout(Stdio::null());
+        command.env("REPLICAD_STORAGE__SNAPSHOT_DIR", std::env::temp_dir());
         command
     }
 

@@ -62,10 +62,9 @@ fn a_cluster_in_one_process_is_explained_verified_and_copied() {
         "up"
     );
 
-    let copy = directory.path().join("copy");
-    let made = json(&ask(&process, 2, &["snapshot", utf8(&copy), "--json"]));
+    let made = json(&ask(&process, 2, &["snapshot", "copy", "--json"]));
     assert_eq!(made["node"], 2);
-    let again = ask(&process, 2, &["snapshot", utf8(&copy)]);
+    let again = ask(&process, 2, &["snapshot", "copy"]);
     assert!(
         complaint(&again).contains("already exists"),
         "{}",
@@ -75,11 +74,7 @@ fn a_cluster_in_one_process_is_explained_verified_and_copied() {
     assert!(ask(&process, 1, &["node", "fail", "3"]).status.success());
     let verified = ask(&process, 1, &["verify"]);
     assert_eq!(verified.status.code(), Some(4), "{}", complaint(&verified));
-    let refused = ask(
-        &process,
-        3,
-        &["snapshot", utf8(&directory.path().join("c"))],
-    );
+    let refused = ask(&process, 3, &["snapshot", "c"]);
     assert!(
         complaint(&refused).contains("has failed"),
         "{}",
@@ -103,7 +98,7 @@ fn a_restored_node_of_one_process_takes_a_new_identity_and_catches_up() {
         status["nodes"][1]["incarnation"].clone()
     };
     assert_eq!(process.ask(2, &[b"SET", b"old", b"v"]), text("OK"));
-    let copy = directory.path().join("copy");
+    let copy = data.join("snapshots/copy");
     json(&ask(&process, 2, &["snapshot", utf8(&copy), "--json"]));
     // What the copy does not hold, written under the identity that it was made of.
     assert_eq!(process.ask(2, &[b"SET", b"new", b"v"]), text("OK"));
@@ -132,7 +127,8 @@ fn a_restored_node_of_one_process_takes_a_new_identity_and_catches_up() {
 #[test]
 fn a_cluster_in_one_process_refuses_the_snapshot_of_another() {
     let directory = tempfile::tempdir().expect("a directory");
-    let [ours, theirs, copy] = ["ours", "theirs", "copy"].map(|name| directory.path().join(name));
+    let [ours, theirs, copy] =
+        ["ours", "theirs", "theirs/snapshots/copy"].map(|name| directory.path().join(name));
     let process = Process::start(&theirs);
     let made = json(&ask(&process, 1, &["snapshot", utf8(&copy), "--json"]));
     Process::start(&ours).stop();

@@ -155,8 +155,8 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
         "{}",
         complaint(&again)
     );
-    let relative = ask(&cluster, 1, &["snapshot", "copy"]);
-    assert_eq!(relative.status.code(), Some(1));
+    let outside = ask(&cluster, 1, &["snapshot", "../copy"]);
+    assert_eq!(outside.status.code(), Some(1));
 
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).expect("it was there");
