@@ -415,7 +415,7 @@ fn every_failure_has_a_code_of_its_own() {
                 ahead_ms: 70_000,
                 bound_ms: 60_000,
             },
-            "CLOCKAHEAD node 3 is rejecting writes",
+            "CLOCKAHEAD node 3 has rejected the request",
         ),
     ] {
         let word = code.split(' ').next().unwrap_or(code);

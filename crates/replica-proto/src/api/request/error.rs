@@ -317,11 +317,12 @@ pub enum RequestError {
     NodeFailedUnderWrite(NodeId),
     /// The node's clock is far ahead of the clocks of most other nodes. Nothing was changed.
     ///
-    /// The node rejects writes until its clock is corrected, but still serves reads. Otherwise its
-    /// writes would win over all other writes until the other clocks caught up.
+    /// The node rejects writes until its clock is corrected. Otherwise they would win over all
+    /// other writes until the other clocks caught up. It serves reads, except of the values that
+    /// have expired by its clock.
     #[doc(alias = "clock skew")]
     #[error(
-        "{node} is rejecting writes: its clock is {ahead_ms} ms ahead of most other nodes, and the \
+        "{node} has rejected the request: its clock is {ahead_ms} ms ahead of most other nodes, and the \
          drift bound is {bound_ms} ms; correct its clock or use another node"
     )]
     ClockAhead {

@@ -65,17 +65,22 @@ pub(super) fn check<P: Policy>(cx: &Context<P>) -> Result<(), RequestError> {
     clock.map_or(Ok(()), |clock| check_lead(cx, clock))
 }
 
-/// Rejects a write that takes the value of `key` for expired, if this node's clock is too far
-/// ahead.
+/// Rejects a request that takes the value of `key` for expired, if this node's wall clock is too
+/// far ahead.
 ///
 /// Deadlines depend on the wall clock even if the timestamps do not.
 pub(super) fn check_deadline<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<(), RequestError> {
-    let clock = own_clock_and_bound(cx).unwrap_or((cx.now.unix_ms, DEADLINE_DRIFT_MS));
-    let deadline = || cx.local.cell(key).and_then(P::deadline);
-    match check_lead(cx, clock) {
-        Err(error) if deadline().is_some_and(|ms| ms <= cx.now.unix_ms) => Err(error),
-        _ => Ok(()),
+    if !has_expired(cx, key, cx.now.unix_ms) {
+        return Ok(());
     }
+    let bound_ms = own_clock_and_bound(cx).map_or(DEADLINE_DRIFT_MS, |(_, bound_ms)| bound_ms);
+    check_lead(cx, (cx.now.unix_ms, bound_ms))
+}
+
+/// Returns whether the value of `key`, or a part of it, has expired at the time `unix_ms`.
+pub(super) fn has_expired<P: Policy>(cx: &Context<P>, key: &Bytes, unix_ms: u64) -> bool {
+    let deadline = || cx.local.cell(key).and_then(P::deadline);
+    P::EXPIRES && deadline().is_some_and(|ms| ms <= unix_ms)
 }
 
 fn check_lead<P: Policy>(cx: &Context<P>, (own, bound_ms): (u64, u64)) -> Result<(), RequestError> {

@@ -110,8 +110,9 @@ impl<P: Policy> Partition<P> {
         Ok(outcome.filter(|_| !may_have_expired))
     }
 
-    /// Serves a read like [`read_one`](Self::read_one) at the wall-clock time `unix_ms`, which
-    /// decides whether the key has expired.
+    /// Serves a read like [`read_one`](Self::read_one) at the wall-clock time `unix_ms`. Of the
+    /// keys with a deadline, it returns `None` only for those that have expired by then, because the
+    /// node must first compare its clock with those of its peers.
     ///
     /// # Errors
     /// The same as for `read_one`.
@@ -124,7 +125,8 @@ impl<P: Policy> Partition<P> {
         self.check_serving()?;
         sessions::check_nothing_lost(&self.cx, floor)?;
         let met = Met::asked(Level::One, floor);
-        let is_satisfied = sessions::is_satisfied(&self.cx, key, floor);
+        let is_satisfied = sessions::is_satisfied(&self.cx, key, floor)
+            && (self.expiring_count() == 0 || !clock_skew::has_expired(&self.cx, key, unix_ms));
         Ok(is_satisfied.then(|| sessions::read_outcome(&self.cx, key, None, (1, met), unix_ms)))
     }
 

@@ -194,6 +194,28 @@ fn node_whose_wall_clock_is_ahead_does_not_take_a_lock_under_lamport_time() {
 }
 
 #[test]
+fn node_whose_clock_is_ahead_does_not_read_a_live_value_as_expired() {
+    let drift_bound_ms = 1_000;
+    for clock in [ClockKind::Lamport, ClockKind::Hybrid { drift_bound_ms }] {
+        for level in [Level::One, Level::Quorum, Level::All, Level::Linearizable] {
+            let mut bench: Bench<Register> = Bench::durable(3, |config| config.clock = clock);
+            let write = RegisterWrite::put_if_absent("a", Expiry::After(HOUR_MS));
+            bench.write_among(&[A, B, C], write);
+            bench.settle();
+            bench.set_clock(C, 24 * HOUR_MS.cast_signed());
+            let [hidden, absent] = ["k", "other"].map(|key| bench.get_at(C, key, level));
+            bench.settle();
+            let error = bench.failure(hidden);
+            assert!(matches!(error, RequestError::ClockAhead { .. }), "{error}");
+            assert!(bench.reply(absent).is_some_and(Result::is_ok));
+            let now_ms = u64::MAX / 2;
+            let local = (bench.node(C)).read_one_at(&"k".into(), &Default::default(), now_ms);
+            assert!(matches!(local, Ok(None)), "it cannot check the clock");
+        }
+    }
+}
+
+#[test]
 fn delete_that_finds_nothing_succeeds_only_once_a_quorum_has_nothing() {
     let request = |step, level| Request::new(Operation::from(step).into_command("k"), level);
     let delete = |level| request(expiring::Step::Key(KeyStep::Delete), level);

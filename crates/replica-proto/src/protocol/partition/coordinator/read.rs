@@ -49,6 +49,7 @@ use crate::api::{
 };
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::Partition;
+use crate::protocol::partition::clock_skew;
 use crate::protocol::partition::context::Context;
 
 /// The digest of a key without live events.
@@ -409,6 +410,7 @@ impl<W> Reader<W> {
         met: Met,
     ) -> Result<Outcome<P::Cell>, RequestError> {
         let query = self.query.as_deref();
+        clock_skew::check_deadline(cx, key)?;
         caught::<P, _>(|| sessions::read_outcome(cx, key, query, (replicas, met), cx.now.unix_ms))
     }
 }
