@@ -14,7 +14,7 @@ pub(crate) fn run(size: Size) -> Result {
     store.node(1).try_put("drink", "tea", 20)?;
     store.node(2).try_put("drink", "coffee", 10)?;
     model.insert("drink".into(), "tea".into());
-    let winner = store.node(3).try_get("drink")?.unwrap_or_default();
+    let winner = store.node(3).get("drink")?.unwrap_or_default();
     say!(
         "  conflict  \"coffee\" of time 10 arrives after \"tea\" of time 20; node 3 reads {winner:?}"
     )?;

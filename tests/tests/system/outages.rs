@@ -16,7 +16,7 @@ fn two_of_five_timestamped_nodes_stop_and_return_with_their_data() {
     assert!(put_all("old"));
     let stopped = [4, 5].map(NodeId);
     stopped.into_iter().for_each(|node| cluster.stop(node));
-    assert!(store.node(4).try_get("old0").is_err());
+    assert!(store.node(4).get("old0").is_err());
     assert!(put_all("new"));
 
     for node in stopped {

@@ -82,7 +82,10 @@ fn each_key_is_on_k_of_n_nodes() {
             );
         }
         for node in 1..=7 {
-            assert_eq!(store.node(node).get(key).as_deref(), Some("v"));
+            assert_eq!(
+                store.node(node).get(key).expect("a read").as_deref(),
+                Some("v")
+            );
         }
     }
     let too_many = TimestampedStore::new(3, Some(4)).map(|_| ());
@@ -138,7 +141,10 @@ fn quorums_meet_for_even_and_odd_k() {
             matches!(read, Outcome::Read { owners, .. } if owners == r),
             "K = {k}"
         );
-        assert_eq!(store.node(2).get("k").as_deref(), Some("v"));
+        assert_eq!(
+            store.node(2).get("k").expect("a read").as_deref(),
+            Some("v")
+        );
     }
 }
 
@@ -170,13 +176,21 @@ fn default_store_serves_every_key_with_any_minority_down() {
         let mut up = (1..=nodes).filter(|n| !down.contains(n)).cycle();
         let mut node = || store.node(up.next().expect("a node is up"));
         for key in &keys {
-            assert_eq!(node().get(key).as_deref(), Some("old"), "{nodes} nodes");
+            assert_eq!(
+                node().get(key).expect("a read").as_deref(),
+                Some("old"),
+                "{nodes} nodes"
+            );
             node().try_put(key, "new", 2).expect("a sloppy quorum");
-            assert_eq!(node().get(key).as_deref(), Some("new"), "{nodes} nodes");
+            assert_eq!(
+                node().get(key).expect("a read").as_deref(),
+                Some("new"),
+                "{nodes} nodes"
+            );
             node().try_delete(key, 3).expect("a sloppy quorum");
-            assert_eq!(node().try_get(key), Ok(None), "{nodes} nodes");
+            assert_eq!(node().get(key), Ok(None), "{nodes} nodes");
         }
-        let failed = store.node(down[0]).try_get("key 0");
+        let failed = store.node(down[0]).get("key 0");
         assert!(matches!(failed, Err(RequestError::NodeFailed(_))));
     }
 }
@@ -202,7 +216,10 @@ fn stand_in_serves_reads_and_hands_the_write_to_returning_replicas() {
 
     cluster.fail(owners[0]);
     cluster.heal();
-    assert_eq!(store.node(owners[1].0).get("k").as_deref(), Some("v"));
+    assert_eq!(
+        store.node(owners[1].0).get("k").expect("a read").as_deref(),
+        Some("v")
+    );
     cluster.wait_until_settled(PATIENCE).expect("settled");
     assert_eq!(
         cluster.node(owners[2]).read_local(b"k"),
@@ -261,7 +278,10 @@ fn reads_can_be_made_cheap_at_the_cost_of_writes() {
             Ok(Some(text("v"))),
             "on {owner} before anything else has happened"
         );
-        assert_eq!(store.node(owner.0).get("k").as_deref(), Some("v"));
+        assert_eq!(
+            store.node(owner.0).get("k").expect("a read").as_deref(),
+            Some("v")
+        );
     }
     store.cluster().fail(owners[2]);
     assert!(
@@ -269,7 +289,7 @@ fn reads_can_be_made_cheap_at_the_cost_of_writes() {
         "all three are needed"
     );
     store.cluster().fail(owners[1]);
-    let read = store.node(owners[0].0).get("k");
+    let read = store.node(owners[0].0).get("k").expect("a read");
     assert_eq!(read.as_deref(), Some("v"), "reads need no other");
 }
 
@@ -317,7 +337,14 @@ fn a_failed_node_recovers() {
         .expect("it recovers");
     store.cluster().fail(NodeId(1));
     for i in 0..100 {
-        assert_eq!(store.node(3).get(&format!("k{i}")).is_some(), i >= 50);
+        assert_eq!(
+            store
+                .node(3)
+                .get(&format!("k{i}"))
+                .expect("a read")
+                .is_some(),
+            i >= 50
+        );
     }
 }
 
@@ -338,8 +365,15 @@ fn a_partition_heals_by_timestamps() {
             "{refused:?}"
         );
         assert!(store.node(3).put("k", "majority", 20));
-        assert_eq!(store.node(2).get("k").as_deref(), Some("before"), "stale");
-        assert_eq!(store.node(4).get("k").as_deref(), Some("majority"));
+        assert_eq!(
+            store.node(2).get("k").expect("a read").as_deref(),
+            Some("before"),
+            "stale"
+        );
+        assert_eq!(
+            store.node(4).get("k").expect("a read").as_deref(),
+            Some("majority")
+        );
         let put = Command::put(text("k"), text("alone")).at(Timestamp(time_alone));
         let node = store.cluster().node(NodeId(2));
         node.execute(Request::new(put, Level::One)).expect("up");
@@ -347,7 +381,7 @@ fn a_partition_heals_by_timestamps() {
         store.cluster().wait_until_settled(PATIENCE).expect("quiet");
         let winner = if alone_wins { "alone" } else { "majority" };
         for node in 1..=5 {
-            let found = store.node(node).get("k");
+            let found = store.node(node).get("k").expect("a read");
             assert_eq!(found.as_deref(), Some(winner), "at node {node}");
         }
     }
@@ -371,7 +405,7 @@ fn tombstones_go_only_behind_a_horizon() {
         store.node(2).put("k", "late", 15),
         "ignored: the tombstone is later"
     );
-    assert_eq!(store.node(3).get("k"), None);
+    assert_eq!(store.node(3).get("k").expect("a read"), None);
     store.raise_horizon(50);
     let deadline = std::time::Instant::now() + PATIENCE;
     while [1, 2, 3].map(tombstones) != [0, 0, 0] {
@@ -388,7 +422,10 @@ fn tombstones_go_only_behind_a_horizon() {
     let expected = RequestError::TimestampBelowHorizon { timestamp, horizon };
     assert_eq!(refused.map(|_| ()), Err(expected));
     assert!(store.node(2).put("k", "new", 51));
-    assert_eq!(store.node(3).get("k").as_deref(), Some("new"));
+    assert_eq!(
+        store.node(3).get("k").expect("a read").as_deref(),
+        Some("new")
+    );
 }
 
 /// B2, B9: a store that gives its own timestamps refuses the caller's, and the other way round.
@@ -420,8 +457,8 @@ fn every_value_that_can_be_written_can_be_deleted() {
         refused.to_string().contains(&u64::MAX.to_string()),
         "{refused}"
     );
-    assert_eq!(node.try_get("k"), Ok(None));
+    assert_eq!(node.get("k"), Ok(None));
     assert!(node.put("k", "v", u64::MAX - 1));
     assert!(node.delete("k", u64::MAX));
-    assert_eq!(node.try_get("k"), Ok(None));
+    assert_eq!(node.get("k"), Ok(None));
 }

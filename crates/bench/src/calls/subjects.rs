@@ -122,7 +122,7 @@ fn timestamped(mode: ReadMode) -> (Entries, replica::stores::TimestampedNode) {
 
 fn optimised_get() -> Subject {
     let (entries, node) = timestamped(ReadMode::ReadOptimised);
-    Subject::new(entries, move |key, _| node.get(key).is_some())
+    Subject::new(entries, move |key, _| matches!(node.get(key), Ok(Some(_))))
 }
 
 fn timestamped_put() -> Subject {

@@ -35,7 +35,9 @@ pub fn rows(report: &mut Report) {
         put_all();
         row(report, &put, &mut put_all);
         row(report, &get, &mut || {
-            nanos_of_each(&keys, |node, key| store.node(node).get(key).is_some())
+            nanos_of_each(&keys, |node, key| {
+                matches!(store.node(node).get(key), Ok(Some(_)))
+            })
         });
     }
 }

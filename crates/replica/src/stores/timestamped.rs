@@ -43,11 +43,11 @@ pub enum ReadMode {
 /// let store = TimestampedStore::new(5, None)?;
 /// assert!(store.node(1).put("k", "new", 20));
 /// assert!(store.node(2).put("k", "old", 10), "ignored, but something newer is held");
-/// assert_eq!(store.node(3).get("k").as_deref(), Some("new"));
+/// assert_eq!(store.node(3).get("k")?.as_deref(), Some("new"));
 /// assert!(store.node(4).delete("k", 20));
-/// assert_eq!(store.node(5).get("k").as_deref(), Some("new"), "a tie does not delete");
+/// assert_eq!(store.node(5).get("k")?.as_deref(), Some("new"), "a tie does not delete");
 /// assert!(store.node(4).delete("k", 21));
-/// assert_eq!(store.node(5).get("k"), None);
+/// assert_eq!(store.node(5).get("k")?, None);
 /// # Ok::<(), replica::ClusterError>(())
 /// ```
 #[derive(Debug, Clone)]
@@ -182,11 +182,25 @@ impl TimestampedNode {
 
     /// Reads the value of `key` that has the highest timestamp.
     ///
-    /// Returns `None` if the key is absent or deleted, and also if the read fails, for example
-    /// because none of the key's replicas is reachable. Use [`try_get`](Self::try_get) to distinguish a
-    /// missing key from a failure.
-    pub fn get(&self, key: &str) -> Option<String> {
-        self.try_get(key).ok().flatten()
+    /// Returns `None` if the key is absent or deleted. If a value written through another interface
+    /// is not valid UTF-8, its invalid bytes are returned as replacement characters.
+    ///
+    /// # Errors
+    /// Fails if the read was rejected, if none of the key's replicas is reachable, or if too many
+    /// reachable nodes do not reply in time.
+    pub fn get(&self, key: &str) -> Result<Option<String>, RequestError> {
+        let level = match self.mode {
+            ReadMode::Quorum => Level::Sloppy,
+            // A plan may have lowered the write quorum, so that one replica is not enough.
+            ReadMode::ReadOptimised if self.node.has_layout_changed() => Level::Quorum,
+            ReadMode::ReadOptimised => Level::One,
+        };
+        // The lossy conversion alone would check the bytes one at a time.
+        self.node
+            .get(key.as_bytes(), level, |value| match str::from_utf8(value) {
+                Ok(text) => text.to_owned(),
+                Err(_) => String::from_utf8_lossy(value).into_owned(),
+            })
     }
 
     /// Deletes `key` at the given timestamp, hiding every value with a lower timestamp.
@@ -215,27 +229,12 @@ impl TimestampedNode {
         self.write(Command::delete(bytes_of(key)).at(Timestamp(timestamp)))
     }
 
-    /// Reads a key like [`get`](Self::get), but reports a failure as an error.
-    ///
-    /// If a value written through another interface is not valid UTF-8, its invalid bytes are
-    /// returned as replacement characters.
+    /// The same as [`get`](Self::get).
     ///
     /// # Errors
-    /// Fails if the read was rejected, if none of the key's replicas is reachable, or if too many
-    /// reachable nodes do not reply in time.
+    /// The same as for `get`.
     pub fn try_get(&self, key: &str) -> Result<Option<String>, RequestError> {
-        let level = match self.mode {
-            ReadMode::Quorum => Level::Sloppy,
-            // A plan may have lowered the write quorum, so that one replica is not enough.
-            ReadMode::ReadOptimised if self.node.has_layout_changed() => Level::Quorum,
-            ReadMode::ReadOptimised => Level::One,
-        };
-        // The lossy conversion alone would check the bytes one at a time.
-        self.node
-            .get(key.as_bytes(), level, |value| match str::from_utf8(value) {
-                Ok(text) => text.to_owned(),
-                Err(_) => String::from_utf8_lossy(value).into_owned(),
-            })
+        self.get(key)
     }
 
     fn write(&self, command: Command) -> Result<Outcome, RequestError> {

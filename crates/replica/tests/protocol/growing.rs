@@ -321,7 +321,7 @@ fn timestamped_store_keeps_its_sloppy_quorums_and_its_horizon() -> Checked {
     cluster.fail(NodeId(2));
     cluster.fail(NodeId(3));
     store.node(4).try_put("k", "new", 30)?;
-    assert_eq!(store.node(5).try_get("k")?.as_deref(), Some("new"));
+    assert_eq!(store.node(5).get("k")?.as_deref(), Some("new"));
     Ok(())
 }
 
