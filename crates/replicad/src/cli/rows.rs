@@ -53,8 +53,8 @@ pub(super) struct ReadOptions {
     /// Field separator of CSV: one character, or `tab`. By default, inferred from the content.
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     separator: Option<u8>,
-    /// Skip the header row and any title above it. By default, only a header that has the columns
-    /// `key` and `value` is skipped.
+    /// Skip the header row and any title above it. By default, a header that has the columns
+    /// `key` and `value` is skipped, and any other likely header is an error.
     #[arg(long, conflicts_with = "no_header")]
     header: bool,
     /// Load the first row even if it looks like a header.
@@ -67,7 +67,8 @@ pub(super) struct ReadOptions {
     #[arg(long, value_name = "COLUMN", value_parser = column)]
     value_column: Option<String>,
     /// Store TSV and CSV fields exactly as written. Without this flag, the quotes around a field
-    /// are removed, and a TSV field that starts with `base64:` is decoded.
+    /// are removed, as are spaces after all separators of CSV, and a TSV field that starts with
+    /// `base64:` is decoded.
     #[arg(long)]
     literal: bool,
     /// Load only the commands for this Redis database, from an input that uses SELECT.

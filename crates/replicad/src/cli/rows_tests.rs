@@ -283,7 +283,6 @@ fn obvious_header_is_skipped_and_flags_decide_otherwise() {
             "key\tvalue\na\t1\n",
             &["key=value", "a=1"],
         ),
-        ("a.tsv", "name\tage\na\t1\n", &["name=age", "a=1"]),
         (
             "a.tsv --header",
             "Title\nname\tage\na\t1\n",
@@ -808,13 +807,35 @@ fn json_fields_of_a_dump_are_ordinary_beside_a_value_or_a_named_column() {
 }
 
 #[test]
-fn space_after_each_separator_is_loaded_with_one_warning() {
+fn space_after_each_separator_is_skipped_if_every_row_has_it() {
     let header = "note 1: skipped the header ... ";
-    let warning = "note 2: this row has a space after each separator ... remove those spaces";
-    check(
-        "a.csv",
-        "key, value\na, 1\nb, 2\n",
-        &[header, warning, "a= 1", "b= 2"],
-    );
-    check("a.csv", "key,value\na, 1\n", &[header, "a= 1"]);
+    let spaces = "note 1: skipped the spaces ... --literal";
+    check_all(&[
+        (
+            "a.csv",
+            "key, value\na, 1\nb,   \"2,3\"\nc, \" 4\"\n",
+            &[spaces, header, "a=1", "b=2,3", "c= 4"],
+        ),
+        ("a.csv", "a; 1\n\nb; 2\n", &[spaces, "a=1", "b=2"]),
+        ("a.csv --literal", "a, 1\nb, 2\n", &["a= 1", "b= 2"]),
+        ("a.csv", "a, 1\nb,2\n", &["a= 1", "b=2"]),
+        ("a.csv", "key,value\na, 1\n", &[header, "a= 1"]),
+        ("a.tsv", "a\t 1\n", &["a= 1"]),
+    ]);
+}
+
+#[test]
+fn likely_header_needs_a_flag() {
+    let refused = &["error: line 1 ... --header or --no-header"][..];
+    check_all(&[
+        ("a.csv", "id,name\n7,Ada\n", refused),
+        ("a.csv", "Customer ID;Town\nx7;Bath\n", refused),
+        ("a.csv", "fruit,stock\nfig,3\npear,4.5\n", refused),
+        ("a.tsv", "id\tname\n7\tAda\n", refused),
+        ("a.csv --no-header", "id,name\n", &["id=name"]),
+        ("a.csv", "fig,red\npear,green\n", &["fig=red", "pear=green"]),
+        ("a.csv", "id,7\nname,Ada\n", &["id=7", "name=Ada"]),
+        // This may be a dump.
+        ("a.tsv", "name\tAda\n", &["name=Ada"]),
+    ]);
 }

@@ -23,6 +23,8 @@ pub(super) struct Dialect {
     pub(super) separator: u8,
     /// Whether a quote is always an ordinary character.
     pub(super) is_literal: bool,
+    /// Whether the spaces after a separator are left out of the next field.
+    pub(super) skips_spaces: bool,
 }
 
 /// One field, without its quotes.
@@ -50,6 +52,8 @@ pub(super) struct Parser {
     pub(super) fields: Vec<Field>,
     /// The start of a quoted field that continues in the next line.
     open: Option<Vec<u8>>,
+    /// Whether each separator so far is followed by a space, or ends the row.
+    pub(super) is_spaced: bool,
 }
 
 impl Parser {
@@ -58,6 +62,7 @@ impl Parser {
             dialect,
             fields: Vec::new(),
             open: None,
+            is_spaced: true,
         }
     }
 
@@ -96,6 +101,12 @@ impl Parser {
                 [] => return Parsed::Complete,
                 [_, rest @ ..] => text = rest,
             }
+            self.is_spaced &= matches!(text, [] | [b' ', ..]);
+            while self.dialect.skips_spaces
+                && let [b' ', rest @ ..] = text
+            {
+                text = rest;
+            }
         }
         Parsed::Bad(format!("the row has more than {MAX_COLUMNS} columns"))
     }
@@ -132,6 +143,15 @@ pub(super) fn is_name(field: &[u8], name: &str) -> bool {
     field.trim_ascii().eq_ignore_ascii_case(name.as_bytes())
 }
 
+/// Checks whether a field ends with a word that is common in the names of columns.
+pub(super) fn is_common_name(field: &[u8]) -> bool {
+    const WORDS: &str = "address age amount category city code count country date description \
+        email id key label name number price quantity sku status text title type url user \
+        username value";
+    let mut words = field.trim_ascii().rsplit(|byte| b" _-.".contains(byte));
+    (words.next()).is_some_and(|last| WORDS.split(' ').any(|word| is_name(last, word)))
+}
+
 /// Writes TSV rows that `load` reads back without any flag.
 pub(super) struct Writer<W: io::Write> {
     output: csv::Writer<W>,
@@ -150,9 +170,8 @@ impl<W: io::Write> Writer<W> {
     }
 
     pub(super) fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        let has = |name| is_name(key, name) || is_name(value, name);
-        // `load` skips a header, an empty row and a line that declares the separator.
-        let would_be_skipped = (self.is_at_top && has("key") && has("value"))
+        // `load` skips or refuses a header, an empty row and a line that declares the separator.
+        let would_be_skipped = (self.is_at_top && is_common_name(key) && is_common_name(value))
             || matches!((key, value), (b"" | b"sep=", b""));
         self.is_at_top &= value.trim_ascii().is_empty();
         let fields = [encode(key, would_be_skipped), encode(value, false)];

@@ -5,7 +5,7 @@ use std::io::{self, BufRead};
 use super::lines::Lines;
 use super::source::{is_line_end, whole_lines};
 use super::{ReadOptions, invalid};
-use crate::cli::tsv::{Dialect, Field, Parsed, Parser, bad_quote, is_name};
+use crate::cli::tsv::{Dialect, Field, Parsed, Parser, bad_quote, is_common_name, is_name};
 
 /// The number of records from which the separator is inferred.
 const SAMPLE_RECORDS: usize = 100;
@@ -17,6 +17,7 @@ pub(super) struct Record {
     pub(super) fields: Vec<Field>,
     /// The reason why the rest of the row, after `fields`, cannot be read.
     pub(super) flaw: Option<String>,
+    is_spaced: bool,
 }
 
 impl Record {
@@ -30,6 +31,24 @@ impl Record {
     /// Checks whether the record has the column names `key` and `value`.
     pub(super) fn is_obvious_header(&self) -> bool {
         self.column("key").is_some() && self.column("value").is_some()
+    }
+
+    /// Checks whether the record is likely to be the header of `rows`: it has only names, and one of
+    /// them is common or stands above numbers. In what may be a dump, both names must be common.
+    pub(super) fn is_likely_header(&self, rows: &[Self], is_csv: bool) -> bool {
+        let mut names = self.fields.iter().map(|field| field.bytes.trim_ascii());
+        if !is_csv && self.fields.len() == 2 {
+            return names.all(is_common_name);
+        }
+        let text = |bytes| str::from_utf8(bytes).unwrap_or_default();
+        let is_word = |name| text(name).starts_with(char::is_alphabetic);
+        let has_numbers = |column: usize| {
+            let fields = rows.iter().filter_map(|row| row.fields.get(column));
+            let mut texts = fields.map(|field| String::from_utf8_lossy(&field.bytes));
+            rows.len() > 1 && texts.all(|it| it.trim().parse::<f64>().is_ok())
+        };
+        names.clone().all(is_word)
+            && (names.any(is_common_name) || (0..self.fields.len()).any(has_numbers))
     }
 
     /// Checks whether all fields from this index on are blank.
@@ -88,6 +107,7 @@ pub(super) fn next(
     Ok(Some(Record {
         line: first.number,
         last_line,
+        is_spaced: parser.is_spaced,
         fields: parser.fields,
         flaw,
     }))
@@ -103,6 +123,24 @@ pub(super) fn declared_separator(sample: &[u8]) -> Option<u8> {
     }
 }
 
+/// Checks whether the rows of `sample` look typed by hand, with a space after every separator.
+pub(super) fn is_spaced(sample: &[u8], separator: u8) -> io::Result<bool> {
+    let dialect = Dialect {
+        separator,
+        is_literal: false,
+        skips_spaces: true,
+    };
+    let mut lines = Lines::new(whole_lines(sample), usize::MAX);
+    let mut has_spaces = false;
+    while let Some(record) = next(&mut lines, dialect)? {
+        if !record.is_spaced {
+            return Ok(false);
+        }
+        has_spaces |= !record.is_blank_from(1);
+    }
+    Ok(has_spaces && separator != b' ')
+}
+
 /// Infers the separator of CSV: the one that yields a header, or else clearly the most rows.
 pub(super) fn infer_separator(sample: &[u8], options: &ReadOptions) -> io::Result<u8> {
     let mut counts = Vec::new();
@@ -110,6 +148,7 @@ pub(super) fn infer_separator(sample: &[u8], options: &ReadOptions) -> io::Resul
         let dialect = Dialect {
             separator,
             is_literal: options.literal,
+            skips_spaces: !options.literal,
         };
         let mut lines = Lines::new(whole_lines(sample), usize::MAX);
         let mut rows = 0_usize;

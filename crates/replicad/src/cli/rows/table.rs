@@ -24,14 +24,20 @@ pub(super) fn read(
     if declared.is_some() {
         lines.next()?;
     }
-    let dialect = Dialect {
-        separator: match options.separator.or(declared) {
-            Some(separator) => separator,
-            None if is_csv => records::infer_separator(sample, options)?,
-            None => b'\t',
-        },
-        is_literal: options.literal,
+    let separator = match options.separator.or(declared) {
+        Some(separator) => separator,
+        None if is_csv => records::infer_separator(sample, options)?,
+        None => b'\t',
     };
+    let dialect = Dialect {
+        separator,
+        is_literal: options.literal,
+        skips_spaces: is_csv && !options.literal && records::is_spaced(sample, separator)?,
+    };
+    if dialect.skips_spaces {
+        let note = "skipped the spaces after each separator; pass --literal if they are data";
+        sink(1, Content::Note(note.into()))?;
+    }
     let mut next = || records::next(&mut lines, dialect);
     let (header, top) = find_header(&mut next, is_csv, options)?;
     let mut table = Table::new(header, dialect, is_csv, options)?;
@@ -121,10 +127,16 @@ fn find_header(
             names.join("` and the column `")
         )));
     }
-    if !options.header {
-        return Ok((None, top));
-    }
     let titles = top.iter().position(|record| !is_title(record));
+    if !options.header {
+        return match titles.map(|at| (&top[at], &top[at + 1..])) {
+            Some((first, rows)) if first.is_likely_header(rows, is_csv) => Err(invalid(format!(
+                "line {} may be a header; pass --header or --no-header",
+                first.line
+            ))),
+            _ => Ok((None, top)),
+        };
+    }
     let mut rows = top.into_iter().skip(titles.unwrap_or(0));
     Ok((rows.next(), rows.collect()))
 }
@@ -156,7 +168,6 @@ struct Table {
     width: Option<usize>,
     /// Whether the user knows that other columns are ignored.
     knows_of_columns: bool,
-    knows_of_spaces: bool,
     empty: Tally,
     multiline: Tally,
     decoded: Decoded,
@@ -197,7 +208,6 @@ impl Table {
             key,
             value,
             knows_of_columns: are_chosen,
-            knows_of_spaces: false,
             empty: Tally::default(),
             multiline: Tally::default(),
             decoded: Decoded::default(),
@@ -233,22 +243,7 @@ impl Table {
             );
             sink(line, Content::Note(note))?;
         }
-        if !self.knows_of_spaces && self.is_spaced(&record) {
-            self.knows_of_spaces = true;
-            let note = "this row has a space after each separator, which is loaded as \
-                        part of the next field; remove those spaces unless they are data";
-            sink(line, Content::Note(note.into()))?;
-        }
         sink(line, Content::set(self.pair(record)))
-    }
-
-    /// Returns whether a row and any header look typed by hand, as in `key, value`.
-    fn is_spaced(&self, record: &Record) -> bool {
-        let is_spaced = |record: &Record| {
-            let mut later = record.fields.iter().skip(1);
-            later.all(|field| !field.is_quoted && field.bytes.starts_with(b" "))
-        };
-        self.is_csv && is_spaced(record) && self.header.as_ref().is_none_or(is_spaced)
     }
 
     fn is_empty(&self, record: &Record) -> bool {
