@@ -132,7 +132,8 @@ pub struct Config {
     /// If the timeout expires first, the node serves the data it has. A rollback is then detected
     /// only at the first contact with another replica.
     ///
-    /// `u64::MAX` waits indefinitely, and 0 skips the wait. A node in gossip mode never waits.
+    /// `u64::MAX` waits indefinitely, and 0 skips the wait. A node in gossip mode never waits. A
+    /// [known copy](crate::protocol::Start::KnownCopy) waits indefinitely unless this is 0.
     #[doc(alias = "restart timeout")]
     pub restart_patience_ms: u64,
     /// The number of most recent idempotency keys that a replica remembers per partition, to

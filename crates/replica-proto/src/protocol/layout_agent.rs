@@ -124,7 +124,7 @@ impl LayoutAgent {
         let is_lost = stored.is_none() || is_marked;
         let is_doubted = match start {
             Start::Bootstrap => false,
-            Start::Restore | Start::Copied => is_lost,
+            Start::Restore | Start::Copied | Start::KnownCopy => is_lost,
             Start::Recover => true,
         };
         let layout = stored.unwrap_or_else(|| Layout::first(config));

@@ -1,9 +1,10 @@
 //! Tells a store from a copy of it.
 //!
 //! Each start creates the file `store.original`, which holds its own inode number and creation time.
-//! A copy of that file is another file, so its contents do not describe it. In any doubt the store
-//! counts as a copy, which only costs an incarnation.
+//! A copy of that file is another file, so its contents do not describe it. Where files have no such
+//! description, every store may be a copy.
 
+use replica::protocol::Start;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -12,8 +13,17 @@ use super::create::{create_file, with_suffix};
 
 const SUFFIX: &str = "original";
 
+/// Returns whether `store` is the original, a copy, or either.
+pub(super) fn start(store: &Path) -> Start {
+    match describe(store) {
+        Ok(_) if is_marked(store) => Start::Restore,
+        Ok(_) => Start::KnownCopy,
+        Err(_) => Start::Copied,
+    }
+}
+
 /// Returns whether a node has last started from the files at `store`, and not from other ones.
-pub(super) fn is_marked(store: &Path) -> bool {
+fn is_marked(store: &Path) -> bool {
     let path = with_suffix(store, SUFFIX);
     matches!((fs::read_to_string(&path), describe(&path)), (Ok(kept), Ok(found)) if kept == found)
 }

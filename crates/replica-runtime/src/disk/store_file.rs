@@ -5,6 +5,7 @@
 
 use redb::backends::FileBackend;
 use replica::api::PartitionId;
+use replica::protocol::Start;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -59,9 +60,10 @@ impl StoreFile {
         }
     }
 
-    /// Returns whether the store may have been copied since it was last marked as the original.
-    pub(crate) fn may_be_copy(&self) -> bool {
-        !original::is_marked(&self.path)
+    /// Returns how a node starts from the store, which may have been copied since it was last
+    /// marked as the original.
+    pub(crate) fn start(&self) -> Start {
+        original::start(&self.path)
     }
 
     /// Returns whether a salvage may have lost commits, and the node has not been up since.

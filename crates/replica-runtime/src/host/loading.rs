@@ -30,7 +30,8 @@ pub enum Origin {
 /// The stored data of a node that is starting.
 pub struct Source<'a> {
     origin: Origin,
-    may_be_copy: bool,
+    /// How the node starts from its own store.
+    from_store: Start,
     now: Now,
     /// Whether the node is the only member, and corruption may have destroyed acknowledged writes.
     needs_operator: bool,
@@ -61,16 +62,16 @@ impl<'a> Source<'a> {
     ) -> Self {
         Self {
             origin,
-            may_be_copy: false,
+            from_store: Start::Restore,
             now: now(Instant::now()),
             needs_operator: false,
             stored,
         }
     }
 
-    /// Sets whether the stored data may be a copy. See [`Start::Copied`].
-    pub(crate) const fn copied(mut self, may_be_copy: bool) -> Self {
-        self.may_be_copy = may_be_copy;
+    /// Sets whether the stored data is the original, a copy, or either.
+    pub(crate) const fn starting(mut self, from_store: Start) -> Self {
+        self.from_store = from_store;
         self
     }
 
@@ -124,8 +125,8 @@ impl<'a> Source<'a> {
         match self.origin {
             Origin::Bootstrap => Start::Bootstrap,
             // No peer checks the data of a gossip node.
-            Origin::Store if self.may_be_copy || config.gossip.is_some() => Start::Copied,
-            Origin::Store => Start::Restore,
+            Origin::Store if config.gossip.is_some() => Start::Copied,
+            Origin::Store => self.from_store,
             Origin::Others => Start::Recover,
         }
     }
@@ -208,10 +209,20 @@ pub fn open_file(
                  `Node::accept_data_loss`"
             );
         }
+        let from_store = file.start();
+        let has_quorums = keyspaces.iter().any(|(_, config)| config.gossip.is_none());
+        if matches!(origin, Origin::Store) && from_store == Start::KnownCopy && has_quorums {
+            tracing::warn!(
+                node,
+                "the store is a copy, so the node will serve only after enough other nodes have \
+                 confirmed its data. If they are gone, run `replicad node recover N \
+                 --accept-loss` or call `Node::accept_data_loss`"
+            );
+        }
         let stored = |space, id| Some(Box::new(store.partition(space, id)) as Box<dyn Storage>);
         let source = Source {
             needs_operator,
-            ..Source::new(origin, &stored).copied(file.may_be_copy())
+            ..Source::new(origin, &stored).starting(from_store)
         };
         let started = build(&source).and_then(|changes| match origin {
             Origin::Store | Origin::Others => store.start(&changes),

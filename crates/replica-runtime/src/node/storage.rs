@@ -5,6 +5,7 @@
 
 use replica::NodeId;
 use replica::api::PartitionId;
+use replica::protocol::Start;
 use replica::storage::{MemoryStorage, Storage, StorageError, Table, WriteBatch};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -186,7 +187,7 @@ impl Home for StorageHome {
         let stored =
             |_, id| Some(Box::new(partitions.borrow_mut().remove(&id)?) as Box<dyn Storage>);
         // Nothing tells a `Storage` from a backup of it.
-        let changes = build(&Source::new(origin, &stored).copied(true))?;
+        let changes = build(&Source::new(origin, &stored).starting(Start::Copied))?;
         self.record.started = true;
         self.commit(merge(changes))?;
         Ok(Box::new(StorageDisk(self.storage.take())))

@@ -29,6 +29,12 @@ pub enum Start {
     /// membership view, whose size is limited. A replica that has had 512 incarnations therefore
     /// keeps its ID, unless the node is in gossip mode.
     Copied,
+    /// The storage is a copy of this node's storage.
+    ///
+    /// The node starts as with [`Copied`](Self::Copied), but waits for other replicas to confirm its
+    /// data however long that takes, unless an operator accepts the loss. A later start with
+    /// [`Restore`](Self::Restore) continues that wait.
+    KnownCopy,
 }
 
 impl<P: Policy> Node<P> {
@@ -59,7 +65,9 @@ impl<P: Policy> Node<P> {
                 Start::Bootstrap => Ok(Self::bootstrap(config, random, now)?),
                 _ if !config.durable => Ok(Self::recover(config, random, now)?),
                 Start::Restore => Self::restore(config, storage, random, now),
-                Start::Recover | Start::Copied => Self::recover_with(config, storage, random, now),
+                Start::Recover | Start::Copied | Start::KnownCopy => {
+                    Self::recover_with(config, storage, random, now)
+                }
             };
         }
         Self::check_first_layout(&config)?;

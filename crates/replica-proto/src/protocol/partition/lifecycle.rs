@@ -273,11 +273,16 @@ impl Lifecycle {
     }
 
     /// Starts the timeout of a rejoining node, or serves at once if the node waits for no peers.
+    /// A known copy has no timeout, because it may well lack writes that it has acknowledged.
     pub(super) fn start_waiting<P: Policy>(&mut self, cx: &mut Context<P>) {
+        let timeout_ms = if self.copied_id.is_known_copy() {
+            u64::MAX
+        } else {
+            cx.config.restart_patience_ms
+        };
         let Some(recovery) = self.recovery_mut().filter(|r| r.is_returning()) else {
             return;
         };
-        let timeout_ms = cx.config.restart_patience_ms;
         if waits_after_restart(&cx.config) {
             recovery.wait_until(cx.now.elapsed_ms.saturating_add(timeout_ms));
         } else {

@@ -77,13 +77,11 @@ impl<P: Policy> Partition<P> {
     ) -> Result<Option<Self>, StorageError> {
         let mut partition = Self::unchecked(config, random, now);
         partition.cx.doubts_layout = is_doubted;
-        let keeps_id = matches!(start, Start::Restore | Start::Copied);
+        let keeps_id = matches!(start, Start::Restore | Start::Copied | Start::KnownCopy);
         if !partition.restore_from(storage, keeps_id)? {
             return Ok(None);
         }
-        if start == Start::Copied {
-            partition.lifecycle.copied_id.set(true);
-        }
+        partition.lifecycle.copied_id.note_start(start);
         if keeps_id {
             partition.request_confirmation();
         } else {

@@ -7,6 +7,7 @@ use replica_runtime::{Change, Level, Siblings, SnapshotError, StartError, Value}
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::node::{TestResult, Text, on_disk, text, until};
 
@@ -61,11 +62,41 @@ async fn restored_node_that_writes_before_it_meets_its_peer_loses_no_write() -> 
         until_all_have(&cluster, &["a", "b"]).await;
         cluster.stop(2).await;
         copy(&mut cluster, 1..=1, &backup, &data).await?;
+        cluster.node(1).accept_data_loss().await?;
         cluster.node(1).put("c", &value).level(Level::One).await?;
         cluster.restart(2).await;
         until_all_have(&cluster, &["a", "b", "c"]).await;
         cluster.shutdown().await;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn copy_serves_only_once_it_has_the_writes_that_it_lacks() -> TestResult {
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
+    let on_disk = on_disk(data.path());
+    let configure = move |id, builder| {
+        let builder = on_disk(id, builder).partitions(1);
+        builder.configure(|it| it.restart_patience_ms = 1)
+    };
+    let mut cluster = Cluster::<Text>::start_with(3, configure).await;
+    copy(&mut cluster, 1..=1, &data, &backup).await?;
+    cluster.stop(3).await;
+    cluster.node(1).put("k", &text("v")).await?;
+    cluster.stop(2).await;
+    copy(&mut cluster, 1..=1, &backup, &data).await?;
+    cluster.restart(3).await;
+    // A restart does not make the node forget that it is a copy.
+    for _ in 0..2 {
+        let read = cluster.node(1).get("k").timeout(Duration::from_secs(1));
+        assert!(read.await.is_err(), "only node 2 has the write");
+        cluster.restart(1).await;
+    }
+    cluster.restart(2).await;
+    cluster.node(1).ready().await?;
+    assert_eq!(cluster.node(1).get("k").await?, Some(text("v")));
+    cluster.shutdown().await;
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Context, Lifecycle, identity};
 use crate::api::{Policy, incarnation_number};
+use crate::protocol::Start;
 
 /// The incarnation number from which a node keeps a copied ID. A view holds twice as many
 /// incarnations per replica, and recoveries need the others.
@@ -24,6 +25,9 @@ pub(crate) struct CopiedId {
     /// The last event of each ID that the node replaced before peers confirmed the data, oldest
     /// first.
     unconfirmed: Vec<Dot>,
+    /// Whether the driver can tell a copy from the original.
+    #[serde(skip)]
+    is_reliable: bool,
     #[serde(skip)]
     is_unsaved: bool,
 }
@@ -49,6 +53,18 @@ impl CopiedId {
 
     pub(crate) const fn is_empty(&self) -> bool {
         !self.is_current && self.unconfirmed.is_empty()
+    }
+
+    pub(crate) fn note_start(&mut self, start: Start) {
+        self.is_reliable = start != Start::Copied;
+        if matches!(start, Start::Copied | Start::KnownCopy) {
+            self.set(true);
+        }
+    }
+
+    /// Returns whether the storage is a copy from which the node has not served yet.
+    pub(super) const fn is_known_copy(&self) -> bool {
+        self.is_current && self.is_reliable
     }
 
     /// Records whether the current ID came with a copy. If not, also forgets the replaced IDs.
