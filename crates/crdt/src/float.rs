@@ -27,7 +27,8 @@ use crate::lattice::{Max, Min};
 /// Human-readable formats store a string, such as `"2.5"`, `"-inf"` or `"NaN"`, because JSON
 /// numbers cannot be infinite or NaN, and because `serde_json` by default parses some numbers to a
 /// neighbouring float. A NaN other than `0x7ff8000000000000` is written as a hexadecimal string of
-/// its bits. The decoder also accepts plain numbers. Inside an `encoding::Cbor` wrapper or a type
+/// its bits. The decoder also accepts plain numbers, but no other strings. An untagged enum of a
+/// `Float` and a `String` needs a tag if its text can be such a string. Inside an `encoding::Cbor` wrapper or a type
 /// with `#[derive(Value)]`, both of which are encoded as CBOR, a finite float is stored as a
 /// number.
 #[doc(alias("f64", "OrderedFloat"))]
@@ -96,6 +97,7 @@ impl crate::codec::Shape for Float {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Float;
+    use alloc::string::ToString as _;
     use core::fmt;
     use serde::de::{Error, Unexpected, Visitor};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -113,14 +115,25 @@ mod wire {
             if typeid::of::<S::Ok>() == typeid::of::<ciborium::Value>() && self.0.is_finite() {
                 return serializer.serialize_f64(self.0);
             }
-            let bits = self.0.to_bits();
-            if !serializer.is_human_readable() {
+            if serializer.is_human_readable() {
+                serializer.collect_str(&Exact(self.0))
+            } else {
                 serializer.serialize_f64(self.0)
-            } else if self.0.is_nan() && bits != QUIET_NAN {
-                serializer.collect_str(&format_args!("{bits:#x}"))
+            }
+        }
+    }
+
+    /// The one string that stands for a float.
+    struct Exact(f64);
+
+    impl fmt::Display for Exact {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            let bits = self.0.to_bits();
+            if self.0.is_nan() && bits != QUIET_NAN {
+                write!(f, "{bits:#x}")
             } else {
                 // `Debug` prints the shortest exact form, with an exponent where that is shorter.
-                serializer.collect_str(&format_args!("{:?}", self.0))
+                write!(f, "{:?}", self.0)
             }
         }
     }
@@ -141,7 +154,7 @@ mod wire {
         type Value = f64;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a float, as a number or a string")
+            f.write_str("a number, or a float's shortest string such as \"2.0\"")
         }
 
         fn visit_f64<E: Error>(self, number: f64) -> Result<f64, E> {
@@ -162,6 +175,8 @@ mod wire {
                 None if text == "NaN" => Some(f64::from_bits(QUIET_NAN)),
                 None => text.parse().ok(),
             };
+            // Any other string may be text, which an untagged enum must not turn into a number.
+            let number = number.filter(|it| Exact(*it).to_string() == text);
             number.ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
         }
     }

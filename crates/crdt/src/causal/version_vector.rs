@@ -450,7 +450,12 @@ mod wire {
     impl<'de> Deserialize<'de> for VersionVector {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             // Decode into a `Vec`: a `SmallVec` would reserve any length that the input declares.
-            let list: Vec<MaybeCompact<Number, Number>> = Deserialize::deserialize(deserializer)?;
+            let is_text = deserializer.is_human_readable();
+            let mut list: Vec<MaybeCompact<Number, Number>> =
+                Deserialize::deserialize(deserializer)?;
+            if is_text && list.iter().all(|it| !it.is_compact) {
+                list.sort_unstable_by_key(|it| it.pair.0.0);
+            }
             let mut entries: Vec<(ReplicaId, u64)> = Vec::with_capacity(list.len());
             for MaybeCompact { pair, is_compact } in list {
                 let (Number(replica), Number(counter)) = pair;

@@ -18,6 +18,7 @@ pub(crate) use number::Number;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::fmt;
 use core::marker::PhantomData;
 use serde::de::value::UnitDeserializer;
@@ -39,29 +40,50 @@ pub(crate) fn has_tables<E>() -> bool {
     false
 }
 
-/// Decodes a list that must be strictly ascending.
+/// Decodes a list without duplicates, and returns it in ascending order.
 pub(crate) fn ascending<'de, D, T>(deserializer: D, what: &'static str) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: Ord + Deserialize<'de>,
 {
-    ascending_by(deserializer, what, |a, b| a < b)
+    ascending_by(deserializer, what, T::cmp)
 }
 
-/// Decodes a list, and fails at the first item that is out of order. That also ends a huge list of
-/// zero-sized items. The announced length is not trusted, so no memory is reserved for it.
+/// Checks that a decoded list is strictly ascending. The list of a human-readable format is sorted
+/// first, because other languages order their keys differently.
+pub(crate) fn put_in_order<T>(
+    list: &mut [T],
+    is_text: bool,
+    what: &'static str,
+    order: impl Fn(&T, &T) -> Ordering,
+) -> Result<(), InvalidBytes> {
+    if list.is_sorted_by(|a, b| order(a, b).is_lt()) {
+        return Ok(());
+    }
+    if !is_text {
+        return Err(InvalidBytes::Unsorted(what));
+    }
+    list.sort_unstable_by(&order);
+    let is_distinct = list.is_sorted_by(|a, b| order(a, b).is_lt());
+    is_distinct.then_some(()).ok_or(InvalidBytes::Twice(what))
+}
+
+/// Decodes a list, and [puts it in order](put_in_order). It fails at once if an item repeats the
+/// previous one, which ends a huge list of zero-sized items. The announced length is not trusted, so
+/// no memory is reserved for it.
 fn ascending_by<'de, D, T>(
     deserializer: D,
     what: &'static str,
-    is_before: fn(&T, &T) -> bool,
+    order: fn(&T, &T) -> Ordering,
 ) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de>,
 {
     struct List<T> {
+        is_text: bool,
         what: &'static str,
-        is_before: fn(&T, &T) -> bool,
+        order: fn(&T, &T) -> Ordering,
     }
 
     impl<'de, T: Deserialize<'de>> Visitor<'de> for List<T> {
@@ -73,20 +95,28 @@ where
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
             let mut list: Vec<T> = Vec::new();
+            let mut is_sorted = true;
             while let Some(item) = access.next_element()? {
-                if list
-                    .last()
-                    .is_some_and(|last| !(self.is_before)(last, &item))
-                {
-                    return Err(A::Error::custom(InvalidBytes::Unsorted(self.what)));
+                match list.last().map(|last| (self.order)(last, &item)) {
+                    None | Some(Ordering::Less) => {}
+                    Some(Ordering::Greater) if self.is_text => is_sorted = false,
+                    Some(_) => return Err(A::Error::custom(InvalidBytes::Unsorted(self.what))),
                 }
                 list.push(item);
+            }
+            if !is_sorted {
+                put_in_order(&mut list, true, self.what, self.order).map_err(A::Error::custom)?;
             }
             Ok(list)
         }
     }
 
-    deserializer.deserialize_seq(List { what, is_before })
+    let is_text = deserializer.is_human_readable();
+    deserializer.deserialize_seq(List {
+        is_text,
+        what,
+        order,
+    })
 }
 
 /// Decodes a map without duplicate keys. Binary formats must have the keys in ascending order.
@@ -134,7 +164,7 @@ where
     })
 }
 
-/// Decodes a list of pairs whose keys must be strictly ascending.
+/// Decodes a list of pairs without duplicate keys, and returns it in ascending order.
 pub(crate) fn ascending_keys<'de, D, K, V>(
     deserializer: D,
     what: &'static str,
@@ -144,7 +174,7 @@ where
     K: Ord + Deserialize<'de>,
     V: Deserialize<'de>,
 {
-    ascending_by(deserializer, what, |a: &(K, V), b| a.0 < b.0)
+    ascending_by(deserializer, what, |a: &(K, V), b| a.0.cmp(&b.0))
 }
 
 /// Serialises an `Option` with an explicit tag, because JSON writes both `None` and `Some(())` as

@@ -287,16 +287,17 @@ impl<V: fmt::Display> fmt::Display for MvRegister<V> {
 mod wire {
     use super::{MvRegister, Version};
     use crate::codec::InvalidBytes;
+    use crate::codec::wire::put_in_order;
     use alloc::vec::Vec;
     use serde::{Deserialize, Deserializer, de::Error as _};
 
     impl<'de, V: Ord + Deserialize<'de>> Deserialize<'de> for MvRegister<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            let is_text = deserializer.is_human_readable();
             // Decode into a `Vec`, because a `SmallVec` reserves any length that the input claims.
-            let versions: Vec<Version<V>> = Deserialize::deserialize(deserializer)?;
-            if !versions.is_sorted_by(|a, b| a.canonical_order(b).is_lt()) {
-                return Err(D::Error::custom(InvalidBytes::Unsorted("versions")));
-            }
+            let mut versions: Vec<Version<V>> = Deserialize::deserialize(deserializer)?;
+            put_in_order(&mut versions, is_text, "versions", Version::canonical_order)
+                .map_err(D::Error::custom)?;
             for (i, version) in versions.iter().enumerate() {
                 let others = versions[..i].iter().chain(&versions[i + 1..]);
                 if others.into_iter().any(|other| version.is_covered_by(other)) {

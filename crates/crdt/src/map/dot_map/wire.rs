@@ -45,10 +45,11 @@ where
     T: DotStore + Deserialize<'de>,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let entries: Vec<(K, T)> = Deserialize::deserialize(deserializer)?;
-        if entries.windows(2).any(|pair| pair[0].0 >= pair[1].0) {
-            return Err(D::Error::custom(InvalidBytes::Unsorted("keys of a map")));
-        }
+        let is_text = deserializer.is_human_readable();
+        let mut entries: Vec<(K, T)> = Deserialize::deserialize(deserializer)?;
+        let by_key = |a: &(K, T), b: &(K, T)| a.0.cmp(&b.0);
+        crate::codec::wire::put_in_order(&mut entries, is_text, "keys of a map", by_key)
+            .map_err(D::Error::custom)?;
         if entries.iter().any(|(_, value)| value.is_bottom()) {
             return Err(D::Error::custom(InvalidBytes::Empty("a value of a map")));
         }
