@@ -1,5 +1,7 @@
 //! A register that keeps concurrent writes and detects them with vector clocks.
 
+mod index;
+
 use alloc::format;
 use alloc::vec::{self, Vec};
 use core::cmp::Ordering;
@@ -9,6 +11,7 @@ use smallvec::SmallVec;
 use crate::causal::{CounterOverflow, ReplicaId, VersionVector};
 use crate::collections::iterator::iterator;
 use crate::lattice::{Difference, Lattice};
+use index::Index;
 
 /// One version in an [`MvRegister`]: a value and the vector clock of the write that produced it.
 ///
@@ -68,8 +71,10 @@ impl<V: Ord> Version<V> {
 /// **Invariants.** No stored version has a clock smaller than that of another stored version.
 /// Versions are sorted by clock and value, so equal registers encode to equal bytes.
 ///
-/// **Cost.** Joining and decoding compare each pair of versions, in one pass over the two clocks
-/// per pair. Each version has its own clock, which takes 16 bytes per replica that has written. If
+/// **Cost.** Joining and decoding take O(n log n) for clocks with n counters in all. That needs each
+/// clock to have a counter that few concurrent ones have reached, as `write` ensures. Decoding fails
+/// if more than 256 clocks have reached each counter of one clock, which only `write_at` can cause.
+/// Each version has its own clock, which takes 16 bytes per replica that has written. If
 /// your writes already have dots, [`MvCell`](crate::MvCell) avoids the per-version clocks.
 ///
 /// ```
@@ -209,8 +214,17 @@ impl<V: Ord> MvRegister<V> {
         self.versions.iter().any(|held| version.is_covered_by(held))
     }
 
+    /// Iterates over the versions that `other` neither contains nor replaces.
+    fn lacked_by<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Version<V>> {
+        let index = Index::new(&other.versions);
+        self.versions.iter().filter(move |version| {
+            let place = (other.versions).binary_search_by(|held| held.canonical_order(version));
+            place.is_err() && !index.replaces(&version.clock)
+        })
+    }
+
     fn is_covered_by(&self, other: &Self) -> bool {
-        self.versions.iter().all(|version| other.covers(version))
+        self.lacked_by(other).next().is_none()
     }
 }
 
@@ -224,17 +238,25 @@ impl<V> Default for MvRegister<V> {
 
 impl<V: Ord + Clone + fmt::Debug> Lattice for MvRegister<V> {
     fn join(&mut self, other: &Self) -> bool {
-        let versions = other.versions.iter();
-        versions.fold(false, |grew, version| self.admit(version) | grew)
+        if let [version] = &other.versions[..] {
+            return self.admit(version);
+        }
+        let news = other.difference(self);
+        if news.is_empty() {
+            return false;
+        }
+        let index = Index::new(&news.versions);
+        self.versions.retain(|held| !index.replaces(&held.clock));
+        self.versions.extend(news.versions);
+        self.versions.sort_by(Version::canonical_order);
+        true
     }
 }
 
 impl<V: Ord + Clone + fmt::Debug> Difference for MvRegister<V> {
     fn difference(&self, other: &Self) -> Self {
-        let versions = self.versions.iter();
-        let lacking = versions.filter(|version| !other.covers(version));
         Self {
-            versions: lacking.cloned().collect(),
+            versions: self.lacked_by(other).cloned().collect(),
         }
     }
 }
@@ -285,11 +307,14 @@ impl<V: fmt::Display> fmt::Display for MvRegister<V> {
 
 #[cfg(feature = "serde")]
 mod wire {
-    use super::{MvRegister, Version};
+    use super::{Index, MvRegister, Version};
     use crate::codec::InvalidBytes;
     use crate::codec::wire::put_in_order;
     use alloc::vec::Vec;
     use serde::{Deserialize, Deserializer, de::Error as _};
+
+    /// Bounds the comparisons for each version, so that no input takes quadratic time.
+    const MOST_CANDIDATES: usize = 256;
 
     impl<'de, V: Ord + Deserialize<'de>> Deserialize<'de> for MvRegister<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -298,9 +323,15 @@ mod wire {
             let mut versions: Vec<Version<V>> = Deserialize::deserialize(deserializer)?;
             put_in_order(&mut versions, is_text, "versions", Version::canonical_order)
                 .map_err(D::Error::custom)?;
-            for (i, version) in versions.iter().enumerate() {
-                let others = versions[..i].iter().chain(&versions[i + 1..]);
-                if others.into_iter().any(|other| version.is_covered_by(other)) {
+            let index = Index::new(&versions);
+            for Version { clock, .. } in &versions {
+                if index.candidates(clock).len() > MOST_CANDIDATES {
+                    return Err(D::Error::custom(format_args!(
+                        "more than {MOST_CANDIDATES} clocks of a register have reached each \
+                         counter of one clock; give each writer its own replica ID"
+                    )));
+                }
+                if index.replaces(clock) {
                     return Err(D::Error::custom(InvalidBytes::Obsolete("a version")));
                 }
             }

@@ -16,6 +16,7 @@ mod lww_difference;
 mod many_writers;
 mod memory_limit;
 mod nested;
+mod other_writers;
 mod plain;
 mod samples;
 mod schedules;
