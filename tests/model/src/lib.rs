@@ -33,6 +33,6 @@ pub use fuzz::{application, causal_decoded, causal_script, envelope, join_decode
 pub use fuzz::{laws, map_script, plain_decoded, sync_server, upkeep};
 pub use kind::{Content, Counters, Event, KEYS, Key, Kind, Lww, Mv, Sets, Value};
 pub use own_type::{GameResult, HighScores, Machine, own_type, own_type_planted};
-pub use purging::purging;
+pub use purging::{purging, without_group};
 pub use script::{Op, Script, Setup};
 pub use world::{Probes, World, run};

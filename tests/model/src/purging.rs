@@ -98,16 +98,29 @@ pub fn purging(bytes: &[u8]) -> usize {
     purged
 }
 
+/// Returns an empty replica as a release stored it before there were groups.
+pub fn without_group<K, V>(id: u16, members: impl IntoIterator<Item = u16>) -> LwwReplica<K, V>
+where
+    K: Ord + Clone + std::fmt::Debug + Serialize + DeserializeOwned,
+    V: Ord + Clone + std::fmt::Debug + Serialize + DeserializeOwned,
+{
+    let replica = LwwReplica::<K, V>::in_group(7, id, members).expect("valid members");
+    let mut stored = serde_json::json!(replica);
+    let positions = stored["progress"]["view"]["positions"].as_object_mut();
+    let group = positions.and_then(|it| it.remove("1025"));
+    assert!(group.is_some(), "this position holds the group");
+    serde_json::from_value(stored).expect("it decodes")
+}
+
 impl World {
     fn new(count: usize, has_clocks: bool, has_logs: bool, has_group: bool) -> Self {
         let ids = 0..count as u16;
         let empty = |id| {
             let replica = if has_group {
-                Replica::in_group(7, id, ids.clone())
+                Replica::in_group(7, id, ids.clone()).expect("valid members")
             } else {
-                Replica::new(id, ids.clone())
+                without_group(id, ids.clone())
             };
-            let replica = replica.expect("valid members");
             Member {
                 disk: has_logs.then(|| Disk::new(&replica)),
                 replica,

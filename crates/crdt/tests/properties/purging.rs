@@ -3,6 +3,7 @@
 mod service;
 
 use crdt::map::{LwwMessage, LwwReplica, LwwReplicaError};
+use crdt_model::without_group;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use std::cell::Cell;
@@ -13,7 +14,7 @@ type Replica = LwwReplica<u32, u32>;
 type Result<T = ()> = std::result::Result<T, LwwReplicaError>;
 
 fn three() -> [Replica; 3] {
-    [0, 1, 2].map(|id| Replica::new(id, 0..3).expect("valid members"))
+    [0, 1, 2].map(|id| Replica::in_group(7, id, 0..3).expect("valid members"))
 }
 
 /// Runs `rounds` rounds among `replicas`, and returns the bytes sent and the errors.
@@ -145,7 +146,7 @@ fn after_unannounced_loss() -> Result<[Replica; 3]> {
     replicas[0].insert(1, 10, NOW)?;
     let message = replicas[0].message_for(1)?;
     replicas[1].receive(&message)?;
-    replicas[0] = Replica::new(0, 0..3)?;
+    replicas[0] = Replica::in_group(7, 0, 0..3)?;
     replicas[0].insert(2, 20, NOW + 1_000)?;
     Ok(replicas)
 }
@@ -181,7 +182,7 @@ fn ring_repairs_an_unannounced_loss_and_later_recovers_without_errors() -> Resul
     }
     assert_eq!(replicas.each_ref().map(|replica| replica.len()), [2; 3]);
 
-    replicas[0] = Replica::new(0, 0..3)?;
+    replicas[0] = Replica::in_group(7, 0, 0..3)?;
     replicas[0].recover(1)?;
     sync(&mut replicas);
     assert!(
@@ -194,12 +195,15 @@ fn ring_repairs_an_unannounced_loss_and_later_recovers_without_errors() -> Resul
 
 #[test]
 fn member_that_recovers_too_late_purges_no_older_write() -> Result {
-    let mut replicas = [Replica::new(0, 0..2)?, Replica::new(1, 0..2)?];
+    let mut replicas = [
+        Replica::in_group(7, 0, 0..2)?,
+        Replica::in_group(7, 1, 0..2)?,
+    ];
     for key in 0..100 {
         replicas[0].insert(key, key, NOW)?;
     }
     sync(&mut replicas);
-    replicas[0] = Replica::new(0, 0..2)?;
+    replicas[0] = Replica::in_group(7, 0, 0..2)?;
     replicas[0].insert(100, 100, NOW + 1_000)?;
     replicas[0].recover(1)?;
 
@@ -213,12 +217,12 @@ fn member_that_recovers_too_late_purges_no_older_write() -> Result {
 
 #[test]
 fn reply_to_an_earlier_recovery_does_not_end_a_later_one() -> Result {
-    let mut peer = Replica::new(1, 0..2)?;
-    let mut first = Replica::new(0, 0..2)?;
+    let mut peer = Replica::in_group(7, 1, 0..2)?;
+    let mut first = Replica::in_group(7, 0, 0..2)?;
     first.recover(0)?;
     peer.receive(&first.message_for(1)?)?;
 
-    let mut second = Replica::new(0, 0..2)?;
+    let mut second = Replica::in_group(7, 0, 0..2)?;
     second.recover(1)?;
     second.receive(&peer.message_for(0)?)?;
     assert_eq!(second.waiting_for(), [1]);
@@ -227,7 +231,10 @@ fn reply_to_an_earlier_recovery_does_not_end_a_later_one() -> Result {
 
 #[test]
 fn member_that_waits_for_nobody_can_write() -> Result {
-    let mut replicas = [Replica::new(0, 0..2)?, Replica::new(1, 0..2)?];
+    let mut replicas = [
+        Replica::in_group(7, 0, 0..2)?,
+        Replica::in_group(7, 1, 0..2)?,
+    ];
     replicas[0].recover(1)?;
     replicas[1].recover(1)?;
     exchange(&mut replicas, 1);
@@ -250,10 +257,13 @@ fn acknowledgement_counts_as_growth_once() -> Result {
 fn mistaken_calls_name_the_cause_and_change_nothing() -> Result {
     let [mut replica, peer, _] = three();
     let before = replica.clone();
-    let stranger = Replica::new(1, 0..2)?;
+    let stranger = Replica::in_group(7, 1, 0..2)?;
     let errors = [
-        (Replica::new(0, [0, 1_024]).err(), "from 0 to 1023"),
-        (Replica::new(3, 0..3).err(), "3 is not one of the members"),
+        (Replica::in_group(7, 0, [0, 1_024]).err(), "from 0 to 1023"),
+        (
+            Replica::in_group(7, 3, 0..3).err(),
+            "3 is not one of the members",
+        ),
         (replica.message_for(9).err(), "9 is not one of the members"),
         (
             replica.receive(&peer.message_for(2)?).err(),
@@ -272,7 +282,7 @@ fn mistaken_calls_name_the_cause_and_change_nothing() -> Result {
 
 #[test]
 fn only_member_recovers_and_purges_alone() -> Result {
-    let mut replica = Replica::new(5, [5])?;
+    let mut replica = Replica::in_group(7, 5, [5])?;
     replica.recover(NOW)?;
     replica.remove(1, NOW)?;
     assert_eq!(replica.purge(), 1);
@@ -281,10 +291,10 @@ fn only_member_recovers_and_purges_alone() -> Result {
 
 /// Returns the replica and the message that the JSON files hold.
 fn stored_pair() -> Result<(Replica, LwwMessage<u32, u32>)> {
-    let mut replica = Replica::new(1, [1, 2])?;
+    let mut replica: Replica = without_group(1, [1, 2]);
     replica.insert(7, 70, NOW)?;
     replica.recover(9)?;
-    let mut peer = Replica::new(2, [1, 2])?;
+    let mut peer: Replica = without_group(2, [1, 2]);
     peer.remove(8, NOW)?;
     peer.insert(9, 90, NOW)?;
     Ok((replica, peer.message_for(1)?))
@@ -311,7 +321,7 @@ fn replica_and_message_that_0_1_4_stored_load_and_sync() -> Result {
     assert_eq!(stored_replica, replica);
 
     // This recipient then has the sender's writes and no others, so it would compare checksums.
-    let mut recipient = Replica::new(1, [1, 2])?;
+    let mut recipient: Replica = without_group(1, [1, 2]);
     let mut expected = recipient.clone();
     recipient.receive(&stored_message)?;
     expected.receive(&message)?;

@@ -109,25 +109,11 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         id: u16,
         members: impl IntoIterator<Item = u16>,
     ) -> Result<Self, LwwReplicaError> {
-        Self::empty(Some(group), id, members.into_iter().collect())
-    }
-
-    /// Creates the empty replica of member `id` in a set that has no group.
-    ///
-    /// Prefer [`in_group`](Self::in_group) for a new set. Without a group, nothing stops a message
-    /// of another map or of an earlier set with the same `members`.
-    ///
-    /// # Errors
-    /// Fails if an ID is above 1,023, or `id` is not a member.
-    pub fn new(id: u16, members: impl IntoIterator<Item = u16>) -> Result<Self, LwwReplicaError> {
-        Self::empty(None, id, members.into_iter().collect())
-    }
-
-    fn empty(group: Option<u64>, id: u16, members: BTreeSet<u16>) -> Result<Self, LwwReplicaError> {
+        let members: BTreeSet<u16> = members.into_iter().collect();
         for member in &members {
             clock_of(*member)?;
         }
-        let progress = Progress::new(id, members, group);
+        let progress = Progress::new(id, members, Some(group));
         let replica = Self::of_saved(LwwMap::new(), progress, Phase::Serving, BTreeSet::new());
         replica.check_member(id)?;
         Ok(replica)
@@ -138,7 +124,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         self.progress.id
     }
 
-    /// Returns the group, or `None` if the replica is from [`new`](Self::new).
+    /// Returns the group, or `None` if the replica was stored without one.
     pub const fn group(&self) -> Option<u64> {
         self.progress.group
     }

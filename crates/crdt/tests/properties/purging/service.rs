@@ -1,6 +1,7 @@
 //! What a service needs of an `LwwReplica`: a cost that follows the change, a log, and groups.
 
 use crdt::map::{LwwReplica, LwwReplicaError};
+use crdt_model::without_group;
 use std::cell::Cell;
 use std::cmp::Ordering;
 
@@ -112,7 +113,7 @@ fn backup_of_an_earlier_group_with_the_same_members_is_refused() -> Result {
 
 #[test]
 fn loss_that_only_the_checksum_shows_is_found_with_and_without_a_group() -> Result {
-    let ungrouped = vec![Replica::new(0, 0..2)?, Replica::new(1, 0..2)?];
+    let ungrouped = vec![without_group(0, 0..2), without_group(1, 0..2)];
     for mut replicas in [ungrouped, group(7, 2)] {
         replicas[1].insert(5, 50, 0)?;
         sync(&mut replicas);
