@@ -326,7 +326,7 @@ impl Builder {
         self
     }
 
-    /// Lets `update`, `update_as` and `edit` discard the fields of a stored value that the node's
+    /// Lets updates and `replace` discard the fields of a stored value that the node's
     /// value type does not preserve, that is, fields that are lost when the value is deserialised
     /// and serialised again. Call this if you have removed a field, or made serde skip it.
     ///

@@ -337,6 +337,18 @@ impl<P: Policy> Context<'_, P> {
         }
     }
 
+    /// Reads a key from one replica that has the writes in `floor`, whatever the call's level is.
+    pub(crate) async fn read_nearest(
+        &mut self,
+        key: Bytes,
+        floor: &Floor,
+    ) -> Result<P::Cell, Error> {
+        let level = std::mem::replace(&mut self.options.level, Level::One);
+        let read = self.read(key, floor).await;
+        self.options.level = level;
+        Ok(read?.0)
+    }
+
     /// Executes a command that must observe the writes in `floor`.
     pub(crate) async fn execute(
         &mut self,

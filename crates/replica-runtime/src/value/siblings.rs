@@ -7,7 +7,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
-use super::{decode, encode_checked};
+use super::fields::check_kept;
+use super::{decode, encode, encode_checked};
 use crate::node::{Call, Context, Error, Node, Value, key as to_key};
 
 /// Stores values of any serde type `T`, and keeps all that were written concurrently to a key.
@@ -51,13 +52,34 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<Siblings<T>> {
 
     /// Adds a value to a key, beside any values that the key has.
     pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: &T) -> Call<'a, ()> {
-        self.put_after(to_key(key), Floor::default(), value)
+        let key = to_key(key);
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
+        Call::new(&self.engine, true, |mut call| async move {
+            write_after(&mut call, key, Floor::default(), SiblingWrite::Put(value?)).await
+        })
     }
 
     /// Replaces the values in `read` with one value, under the key that they were read from. Values that
     /// the read did not see are kept.
+    ///
+    /// The call fails with [`Error::Decode`] if a replaced value has a field that `T` lacks, unless the
+    /// node [drops unknown fields](crate::Builder::drop_unknown_fields).
     pub fn replace<'a>(&self, read: &Versions<T>, value: &T) -> Call<'a, ()> {
-        self.put_after(read.key.clone(), read.seen.clone(), value)
+        let (key, seen) = (read.key.clone(), read.seen.clone());
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
+        Call::new(&self.engine, true, |mut call| async move {
+            let write = SiblingWrite::Put(value?);
+            if !call.engine.drops_unknown_fields && !seen.context.is_empty() {
+                let cell = call.read_nearest(key.clone(), &seen).await?;
+                for (_, stored) in cell
+                    .siblings()
+                    .filter(|(dot, _)| seen.context.contains(*dot))
+                {
+                    check_kept(stored, &encode(&decode::<T>(stored)?)?)?;
+                }
+            }
+            write_after(&mut call, key, seen, write).await
+        })
     }
 
     /// Reads the key at the call's consistency level, and deletes the values found. Concurrent
@@ -67,13 +89,6 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<Siblings<T>> {
         Call::new(&self.engine, true, |mut call| async move {
             let (_, seen) = call.read(key.clone(), &Floor::default()).await?;
             write_after(&mut call, key, seen, SiblingWrite::Delete).await
-        })
-    }
-
-    fn put_after<'a>(&self, key: Bytes, seen: Floor, value: &T) -> Call<'a, ()> {
-        let value = encode_checked(value).map(|(bytes, _)| bytes);
-        Call::new(&self.engine, true, |mut call| async move {
-            write_after(&mut call, key, seen, SiblingWrite::Put(value?)).await
         })
     }
 }

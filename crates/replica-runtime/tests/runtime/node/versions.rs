@@ -2,7 +2,7 @@
 
 use replica_runtime::crdt::{Lattice, Max};
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Edits, Error, LastWriterWins, Level, Node, Value};
+use replica_runtime::{Edits, Error, LastWriterWins, Level, Node, Siblings, Value};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -131,5 +131,29 @@ async fn node_stops_asking_for_an_upgrade_once_the_peer_is_gone() -> TestResult 
     until(async || cluster.node(2).status().outdated.is_none()).await;
     let read = cluster.node(2).get("k").timeout(Duration::from_millis(50));
     assert!(matches!(read.await, Err(Error::Request(_))));
+    Ok(())
+}
+
+#[tokio::test]
+async fn older_node_refuses_to_replace_a_sibling_with_a_field_that_it_lacks() -> TestResult {
+    let (cluster, old) = mixed::<Siblings<Score<New>>, Siblings<Score<Old>>>().await;
+    let mut starred = Score::<New>::default();
+    starred.more.stars = Some(5);
+    let raised = Score::default();
+    old.put("k", &raised).await?;
+    let before = old.get("k").await?;
+    cluster.node(1).put("k", &starred).level(Level::All).await?;
+    old.replace(&before, &raised).await?;
+
+    // An application may send the versions to its client, and get them back.
+    let read = serde_json::from_value(serde_json::json!(old.get("k").await?))?;
+    assert_asks_for_upgrade(&old, old.replace(&read, &raised).await);
+    assert!(cluster.node(1).get("k").await?.values.contains(&starred));
+
+    old.shutdown().await.ok();
+    let builder = cluster.builder(3).drop_unknown_fields();
+    let old: Node<Siblings<Score<Old>>> = builder.start().await?;
+    old.replace(&read, &raised).await?;
+    assert_eq!(old.get("k").await?.values, [raised]);
     Ok(())
 }
