@@ -100,8 +100,8 @@ impl Client {
     }
 
     /// Returns the names of the documents with local edits that the cluster has not confirmed as
-    /// stored, whether or not the documents are open. Check this before [`erase`](Self::erase),
-    /// which discards such edits.
+    /// stored, whether or not the documents are open. [`erase`](Self::erase) fails while there
+    /// are any.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
@@ -154,12 +154,24 @@ impl Client {
         lock(&self.shared.failure).clone().map_or(Ok(()), Err)
     }
 
-    /// Closes the client and removes its local copies, including edits that the cluster lacks. Call
-    /// this when the user signs out.
+    /// Closes the client and removes its local copies. Call this when the user signs out.
+    ///
+    /// # Errors
+    /// [`Error::Unconfirmed`] if the cluster lacks some edits. The client then keeps running.
+    /// Otherwise the same as for [`erase_with_edits`](Self::erase_with_edits).
+    pub async fn erase(&self) -> Result<(), Error> {
+        let unconfirmed = self.unconfirmed().await?;
+        if !unconfirmed.is_empty() {
+            return Err(Error::Unconfirmed(unconfirmed));
+        }
+        self.clone().erase_with_edits().await
+    }
+
+    /// Closes the client and removes its local copies, including the edits that the cluster lacks.
     ///
     /// # Errors
     /// Fails if a file cannot be removed, or if another client has taken the directory.
-    pub async fn erase(self) -> Result<(), Error> {
+    pub async fn erase_with_edits(self) -> Result<(), Error> {
         self.stop().await;
         blocking(move || self.shared.directory.iter().try_for_each(Directory::erase)).await
     }

@@ -66,4 +66,10 @@ pub enum Error {
          `stored` before closing, or give the client a directory"
     )]
     Dropped(BTreeSet<String>),
+    /// `erase` would lose the unconfirmed edits of these documents.
+    #[error(
+        "the cluster has not confirmed the edits in {0:?}; await `stored` first, or call \
+         `erase_with_edits` to discard them"
+    )]
+    Unconfirmed(BTreeSet<String>),
 }

@@ -204,7 +204,11 @@ async fn erase_removes_open_and_closed_documents_and_no_other_file() -> TestResu
     let client = laptop.start().await?;
     let note = client.document(NAME).await?;
     push(&note, &page(""));
-    client.erase().bounded().await?;
+    let refused = client.erase().bounded().await;
+    let edited = std::collections::BTreeSet::from(["closed", NAME].map(String::from));
+    assert!(matches!(refused, Err(Error::Unconfirmed(names)) if names == edited));
+    assert_eq!(client.local_documents().await?, edited);
+    client.erase_with_edits().bounded().await?;
     let files = fs::read_dir(&laptop.directory)?;
     let mut names: Vec<_> = files.map(|it| it.unwrap().file_name()).collect();
     names.sort();
