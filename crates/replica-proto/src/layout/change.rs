@@ -124,6 +124,9 @@ impl Change {
 
     /// Sets the number of replicas of each partition. If the number changes, the quorums that this
     /// change does not set become [majority quorums](super::Quorums::majority).
+    ///
+    /// Without this call, a number that equals that of the nodes rises with them, up to three. Any
+    /// other stays the same.
     pub const fn replication_factor(mut self, replicas: u32) -> Self {
         self.replication_factor = Some(replicas);
         self

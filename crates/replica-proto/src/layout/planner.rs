@@ -47,7 +47,7 @@ impl Layout {
                 let version = self.version;
                 return Err(PlanError::VersionsExhausted { version });
             }
-            next.quorums = self.quorums_after(change)?;
+            next.quorums = self.quorums_after(change, next.staying().count())?;
             let vacancies = next.place_keys(change, &self.rebalanced(&next, change))?;
             next.place_own(change);
             next.affected = next.unsettled().count() as u32;
@@ -135,8 +135,13 @@ impl Layout {
         Ok(())
     }
 
-    fn quorums_after(&self, change: &Change) -> Result<Quorums, PlanError> {
-        let mut quorums = match change.replication_factor {
+    /// Returns the quorums of a change that leaves `nodes` members.
+    fn quorums_after(&self, change: &Change, nodes: usize) -> Result<Quorums, PlanError> {
+        // Only the number of nodes has kept such a factor low.
+        let before = self.quorums.replication_factor;
+        let follows_nodes = before as usize == self.staying().count();
+        let raised = follows_nodes.then(|| before.max(nodes.min(3) as u32));
+        let mut quorums = match change.replication_factor.or(raised) {
             Some(factor) if factor != self.quorums.replication_factor => Quorums::majority(factor),
             _ => self.quorums,
         };

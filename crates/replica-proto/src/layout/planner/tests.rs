@@ -138,8 +138,27 @@ fn only_a_changed_replication_factor_derives_the_quorums() {
 }
 
 #[test]
-fn growing_from_one_node_keeps_the_replication_factor_and_warns() {
-    let plan = plan(&first(1, 1, 2), Change::new().add(2).add(3));
+fn factor_that_equals_the_number_of_nodes_rises_with_them_up_to_three() {
+    for (nodes, factor, grown, expected) in [
+        (1, 1, 2, 2),
+        (1, 1, 3, 3),
+        (1, 1, 7, 3),
+        (2, 2, 4, 3),
+        (2, 1, 4, 1),
+        (3, 3, 5, 3),
+        (4, 4, 5, 4),
+    ] {
+        let change = (nodes + 1..=grown).fold(Change::new(), Change::add);
+        let quorums = after(&first(nodes, factor, 8), change).quorums();
+        assert_eq!(quorums.replication_factor, expected, "{nodes} to {grown}");
+        assert!(2 * quorums.write > expected);
+    }
+}
+
+#[test]
+fn growing_from_one_node_with_one_copy_warns() {
+    let change = Change::new().add(2).add(3).replication_factor(1);
+    let plan = plan(&first(1, 1, 2), change);
     let warnings = [
         Warning::NodeFailureStopsWrites,
         Warning::GivesUp(GivenUp::SurvivesLossOfANode),
