@@ -9,7 +9,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use super::create::{create_file, with_suffix};
+use super::create::{create_file, directory, sync_directory, with_suffix};
 
 const SUFFIX: &str = "original";
 
@@ -29,12 +29,18 @@ fn is_marked(store: &Path) -> bool {
 }
 
 /// Marks `store` as the original. The file is new, so an older mark that overwrites it does not fit.
+/// It replaces the old one atomically, because a crash must not make the store look like a copy.
 pub(super) fn mark(store: &Path) -> io::Result<()> {
     let path = with_suffix(store, SUFFIX);
-    if path.try_exists()? {
-        fs::remove_file(&path)?;
+    let new = with_suffix(&path, "new");
+    if new.try_exists()? {
+        fs::remove_file(&new)?;
     }
-    create_file(&path)?.write_all(describe(&path)?.as_bytes())
+    let mut file = create_file(&new)?;
+    file.write_all(describe(&new)?.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&new, &path)?;
+    sync_directory(directory(&path))
 }
 
 #[cfg(unix)]

@@ -77,7 +77,7 @@ impl StoreFile {
             tracing::warn!(
                 path = %self.path.display(),
                 %error,
-                "cannot mark the store as the original, so the next start takes a new incarnation"
+                "cannot mark the store as the original, so the next start may take it for a copy"
             );
         }
     }
