@@ -72,8 +72,9 @@ impl<V: Ord> Version<V> {
 /// Versions are sorted by clock and value, so equal registers encode to equal bytes.
 ///
 /// **Cost.** Joining and decoding take O(n log n) for clocks with n counters in all. That needs each
-/// clock to have a counter that few concurrent ones have reached, as `write` ensures. Decoding fails
-/// if more than 256 clocks have reached each counter of one clock, which only `write_at` can cause.
+/// clock to have a counter that few concurrent ones have reached, as `write` ensures. Other clocks
+/// from `write_at` are compared in pairs, and decoding fails if that takes over 2^22 comparisons of
+/// counters. 900 such clocks of five replicas always decode.
 /// Each version has its own clock, which takes 16 bytes per replica that has written. If
 /// your writes already have dots, [`MvCell`](crate::MvCell) avoids the per-version clocks.
 ///
@@ -313,8 +314,8 @@ mod wire {
     use alloc::vec::Vec;
     use serde::{Deserialize, Deserializer, de::Error as _};
 
-    /// Bounds the comparisons for each version, so that no input takes quadratic time.
-    const MOST_CANDIDATES: usize = 256;
+    /// Bounds the comparisons between different clocks, so that no input takes quadratic time.
+    const MOST_COMPARISONS: usize = 1 << 22;
 
     impl<'de, V: Ord + Deserialize<'de>> Deserialize<'de> for MvRegister<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -324,11 +325,15 @@ mod wire {
             put_in_order(&mut versions, is_text, "versions", Version::canonical_order)
                 .map_err(D::Error::custom)?;
             let index = Index::new(&versions);
+            let mut comparisons = 0_usize;
             for Version { clock, .. } in &versions {
-                if index.candidates(clock).len() > MOST_CANDIDATES {
+                let others = index.candidates(clock).len().saturating_sub(1);
+                comparisons =
+                    comparisons.saturating_add(others.saturating_mul(clock.replica_count()));
+                if comparisons > MOST_COMPARISONS {
                     return Err(D::Error::custom(format_args!(
-                        "more than {MOST_CANDIDATES} clocks of a register have reached each \
-                         counter of one clock; give each writer its own replica ID"
+                        "the clocks of a register need over {MOST_COMPARISONS} comparisons; give \
+                         each clock a counter that no concurrent one has reached"
                     )));
                 }
                 if index.replaces(clock) {

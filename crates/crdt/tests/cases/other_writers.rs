@@ -95,9 +95,19 @@ fn register_with_very_many_concurrent_writers_decodes_and_joins() -> serde_json:
 #[test]
 fn register_whose_clocks_no_writers_can_have_made_is_refused_above_a_limit() {
     let crossing = |count| register((1..count).map(|at| clock([(1, at), (2, count - at)])));
-    assert_eq!(crossing(200).ok().map(|it| it.len()), Some(199));
-    let error = crossing(2_000).map(|it| it.len()).expect_err("too many");
-    assert!(error.to_string().contains("256"), "{error}");
+    assert_eq!(crossing(1_000).ok().map(|it| it.len()), Some(999));
+    let error = crossing(9_000).map(|it| it.len()).expect_err("too many");
+    assert!(error.to_string().contains("4194304"), "{error}");
+}
+
+#[test]
+fn register_with_very_many_values_of_one_clock_decodes() -> serde_json::Result<()> {
+    for clock in [clock([]), clock([(1, 1)])] {
+        let versions = (0..100_000).map(|value| json!({"clock": clock, "value": value}));
+        let register: MvRegister<u32> = serde_json::from_value(versions.collect())?;
+        assert_eq!(register.len(), 100_000);
+    }
+    Ok(())
 }
 
 proptest! {

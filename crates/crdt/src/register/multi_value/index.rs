@@ -1,8 +1,7 @@
 //! Finds the versions that replace a clock, without comparing it with each of them.
 //!
-//! A version replaces a clock only if it has reached every counter of that clock. Only the writer of
-//! a version and those who saw the write have reached the writer's own counter, so one counter leaves
-//! few candidates.
+//! A version replaces a clock only if it has reached every counter of that clock. A version that has
+//! reached the writer's own counter has seen the write, so that counter leaves few candidates.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -35,15 +34,18 @@ impl<'a, V> Index<'a, V> {
 
     /// Returns whether a version has a greater clock than `clock`.
     pub(super) fn replaces(&self, clock: &VersionVector) -> bool {
-        if self.counters.is_empty() {
+        if self.versions.len() <= FEW {
             return self.versions.iter().any(|it| *clock < it.clock);
         }
         // Unlike a comparison of the two clocks, this does not read all of a long one.
         let is_greater = |other: &VersionVector| {
             (clock.iter()).all(|(id, counter)| counter <= other.counter(id)) && other != clock
         };
+        if clock.is_empty() {
+            return !self.counters.is_empty();
+        }
         let candidates = &self.counters[self.candidates(clock)];
-        clock.is_empty() || candidates.iter().any(|(.., other)| is_greater(other))
+        candidates.iter().any(|(.., other)| is_greater(other))
     }
 
     /// Returns the places of the clocks that have reached the rarest counter of `clock`.

@@ -2,7 +2,7 @@
 
 use super::CausalMap;
 use crate::causal::Cell;
-use crate::codec::InvalidBytes;
+use crate::codec::wire::put_in_order;
 use crate::store::knowledge::Knowledge;
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -34,10 +34,12 @@ where
     C: Cell + Deserialize<'de>,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let wire = Wire::<K, C>::deserialize(deserializer)?;
-        if wire.entries.windows(2).any(|w| w[0].0 >= w[1].0) {
-            return Err(D::Error::custom(InvalidBytes::Unsorted("keys of a map")));
-        }
+        let is_text = deserializer.is_human_readable();
+        let mut wire = Wire::<K, C>::deserialize(deserializer)?;
+        put_in_order(&mut wire.entries, is_text, "keys of a map", |a, b| {
+            a.0.cmp(&b.0)
+        })
+        .map_err(D::Error::custom)?;
         let map = Self::restore(wire.entries, wire.knowledge);
         map.validate().map_err(D::Error::custom)?;
         Ok(map)
