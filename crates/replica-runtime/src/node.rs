@@ -289,7 +289,8 @@ impl<V: Value> Node<V> {
     ///
     /// # Errors
     /// Fails if the node may have kept the only copy of a write. It has stopped all the same. If no
-    /// replica stays, that is an error only for a node without a disk that once had a peer.
+    /// replica stays, that is an error only for a node without a disk that once had a peer, or
+    /// whose seeds do not reply.
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
         self.engine.stopper.stop().await
     }

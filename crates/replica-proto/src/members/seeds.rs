@@ -41,6 +41,10 @@ impl Members {
         self.seeds = vec![seed; count];
     }
 
+    pub(super) fn has_asked_all_seeds(&self) -> bool {
+        self.seeds.iter().all(|seed| seed.pause_ms > TICK_MS)
+    }
+
     pub fn is_alone(&self) -> bool {
         self.list.members().nth(1).is_none()
     }

@@ -41,6 +41,12 @@ impl Members {
         self.record.has_synced
     }
 
+    /// Returns whether the seeds may still lead this node to a cluster that it has not met.
+    pub fn expects_peers(&self) -> bool {
+        let is_only_seed = self.syncing.is_own_seed && self.contacts.is_empty();
+        !self.has_synced() && !(is_only_seed && self.has_asked_all_seeds())
+    }
+
     /// Asks the next peer for its events, and publishes that the node has synced once it has.
     pub(super) fn advance_syncing(&mut self, events: Events<'_>) {
         // The last synced member may leave only to restart.

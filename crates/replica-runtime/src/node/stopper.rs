@@ -151,7 +151,7 @@ impl Running {
 
     /// Returns whether this is a gossip node whose seeds may still lead it to a cluster.
     fn is_joining(&self) -> bool {
-        self.is_gossip && !self.notices.standing.borrow().has_synced
+        self.is_gossip && !self.notices.standing.borrow().has_found_cluster
     }
 
     /// Records the result of the shutdown, unless it has one.

@@ -103,3 +103,15 @@ async fn gossip_node_that_stops_before_its_first_link_hands_its_write_over() -> 
     assert_eq!(late.shutdown().await, Err(lost));
     Ok(())
 }
+
+#[tokio::test]
+async fn gossip_node_without_another_seed_stops_without_an_error() -> TestResult {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let own_seed = Node::gossip([listener.local_addr()?]).listener(listener);
+    for builder in [own_seed, Node::gossip([""; 0]).listen("127.0.0.1:0")] {
+        let node: Node<Text> = builder.start().await?;
+        node.put("key", &text("value")).await?;
+        node.shutdown().await?;
+    }
+    Ok(())
+}
