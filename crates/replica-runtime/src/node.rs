@@ -228,8 +228,7 @@ impl<V: Value> Node<V> {
             let unix_ms = unix_ms();
             let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);
             for (_, partition) in machine.node.partitions() {
-                // Fails if the partition does not serve.
-                partition.cell_local(b"")?;
+                partition.check_listing()?;
                 let entries = rest
                     .iter()
                     .flat_map(|rest| partition.replica().map().within(rest));

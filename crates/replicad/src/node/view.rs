@@ -253,7 +253,7 @@ impl<P: StorePolicy> SpaceView for Node<P> {
 
     fn listed_partitions(&self) -> Vec<Result<ListedPartition, RequestError>> {
         let listed = self.partitions().map(|(id, partition)| {
-            partition.cell_local(b"")?;
+            partition.check_listing()?;
             Ok(ListedPartition {
                 id,
                 replicas: self.owners(id),

@@ -73,6 +73,11 @@ pub(super) fn check_deadline<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<
     if !has_expired(cx, key, cx.now.unix_ms) {
         return Ok(());
     }
+    check_wall_clock(cx)
+}
+
+/// Fails if this node's wall clock is too far ahead to decide which values have expired.
+pub(super) fn check_wall_clock<P: Policy>(cx: &Context<P>) -> Result<(), RequestError> {
     let bound_ms = own_clock_and_bound(cx).map_or(DEADLINE_DRIFT_MS, |(_, bound_ms)| bound_ms);
     check_lead(cx, (cx.now.unix_ms, bound_ms))
 }

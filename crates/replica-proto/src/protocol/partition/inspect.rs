@@ -130,6 +130,20 @@ impl<P: Policy> Partition<P> {
         Ok(is_satisfied.then(|| sessions::read_outcome(&self.cx, key, None, (1, met), unix_ms)))
     }
 
+    /// Checks that a list of this node's keys that leaves out the expired ones is complete.
+    ///
+    /// # Errors
+    /// Fails if the node is not serving requests, or if values have expired by a clock that is far
+    /// ahead.
+    #[doc(hidden)]
+    pub fn check_listing(&self) -> Result<(), RequestError> {
+        self.check_serving()?;
+        let mut expired = self.cx.local.deadlines().expired(self.cx.now.unix_ms);
+        expired
+            .next()
+            .map_or(Ok(()), |_| clock_skew::check_wall_clock(&self.cx))
+    }
+
     /// Returns the number of keys that have a [deadline](Policy::deadline).
     pub fn expiring_count(&self) -> usize {
         self.cx.local.deadlines().expiring_count()

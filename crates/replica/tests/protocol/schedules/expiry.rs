@@ -208,6 +208,9 @@ fn node_whose_clock_is_ahead_does_not_read_a_live_value_as_expired() {
             let error = bench.failure(hidden);
             assert!(matches!(error, RequestError::ClockAhead { .. }), "{error}");
             assert!(bench.reply(absent).is_some_and(Result::is_ok));
+            assert!(
+                bench.node(C).check_listing().is_err() && bench.node(A).check_listing().is_ok()
+            );
             let now_ms = u64::MAX / 2;
             let local = (bench.node(C)).read_one_at(&"k".into(), &Default::default(), now_ms);
             assert!(matches!(local, Ok(None)), "it cannot check the clock");
