@@ -807,7 +807,7 @@ fn json_fields_of_a_dump_are_ordinary_beside_a_value_or_a_named_column() {
 }
 
 #[test]
-fn space_after_each_separator_is_skipped_if_every_row_has_it() {
+fn space_after_each_separator_is_skipped_if_most_rows_have_it() {
     let header = "note 1: skipped the header ... ";
     let spaces = "note 1: skipped the spaces ... --literal";
     check_all(&[
@@ -817,6 +817,7 @@ fn space_after_each_separator_is_skipped_if_every_row_has_it() {
             &[spaces, header, "a=1", "b=2,3", "c= 4"],
         ),
         ("a.csv", "a; 1\n\nb; 2\n", &[spaces, "a=1", "b=2"]),
+        ("a.csv", "a, 1\nb,2\nc, 3\n", &[spaces, "a=1", "b=2", "c=3"]),
         ("a.csv --literal", "a, 1\nb, 2\n", &["a= 1", "b= 2"]),
         ("a.csv", "a, 1\nb,2\n", &["a= 1", "b=2"]),
         ("a.csv", "key,value\na, 1\n", &[header, "a= 1"]),

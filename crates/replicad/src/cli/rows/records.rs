@@ -123,7 +123,7 @@ pub(super) fn declared_separator(sample: &[u8]) -> Option<u8> {
     }
 }
 
-/// Checks whether the rows of `sample` look typed by hand, with a space after every separator.
+/// Checks whether most rows of `sample` look typed by hand, with a space after every separator.
 pub(super) fn is_spaced(sample: &[u8], separator: u8) -> io::Result<bool> {
     let dialect = Dialect {
         separator,
@@ -131,14 +131,13 @@ pub(super) fn is_spaced(sample: &[u8], separator: u8) -> io::Result<bool> {
         skips_spaces: true,
     };
     let mut lines = Lines::new(whole_lines(sample), usize::MAX);
-    let mut has_spaces = false;
+    let mut lead = 0_i64;
     while let Some(record) = next(&mut lines, dialect)? {
-        if !record.is_spaced {
-            return Ok(false);
+        if !record.is_blank_from(1) {
+            lead += if record.is_spaced { 1 } else { -1 };
         }
-        has_spaces |= !record.is_blank_from(1);
     }
-    Ok(has_spaces && separator != b' ')
+    Ok(lead > 0 && separator != b' ')
 }
 
 /// Infers the separator of CSV: the one that yields a header, or else clearly the most rows.
