@@ -157,13 +157,18 @@ impl Client {
     /// Closes the client and removes its local copies. Call this when the user signs out.
     ///
     /// # Errors
-    /// [`Error::Unconfirmed`] if the cluster lacks some edits. The client then keeps running.
+    /// [`Error::Unconfirmed`] if the cluster lacks some edits. The copies then stay, and the client
+    /// keeps running unless an edit was made during this call.
     /// Otherwise the same as for [`erase_with_edits`](Self::erase_with_edits).
     pub async fn erase(&self) -> Result<(), Error> {
-        let unconfirmed = self.unconfirmed().await?;
-        if !unconfirmed.is_empty() {
-            return Err(Error::Unconfirmed(unconfirmed));
-        }
+        let check = async || match self.unconfirmed().await? {
+            names if names.is_empty() => Ok(()),
+            names => Err(Error::Unconfirmed(names)),
+        };
+        check().await?;
+        self.stop().await;
+        // Another task may have made an edit meanwhile.
+        check().await?;
         self.clone().erase_with_edits().await
     }
 
