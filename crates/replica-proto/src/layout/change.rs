@@ -126,7 +126,7 @@ impl Change {
     /// change does not set become [majority quorums](super::Quorums::majority).
     ///
     /// Without this call, a number that equals that of the nodes rises with them, up to three. Any
-    /// other stays the same.
+    /// other number stays.
     pub const fn replication_factor(mut self, replicas: u32) -> Self {
         self.replication_factor = Some(replicas);
         self

@@ -229,10 +229,10 @@ impl TimestampedNode {
         self.write(Command::delete(bytes_of(key)).at(Timestamp(timestamp)))
     }
 
-    /// The same as [`get`](Self::get).
+    /// Reads a key exactly as [`get`](Self::get) does.
     ///
     /// # Errors
-    /// The same as for `get`.
+    /// Fails in the same cases as `get`.
     pub fn try_get(&self, key: &str) -> Result<Option<String>, RequestError> {
         self.get(key)
     }

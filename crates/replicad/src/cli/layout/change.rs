@@ -33,7 +33,8 @@ pub(super) struct ChangeArgs {
     /// Set a node's share of the data, relative to the other nodes. A new node has 100.
     #[arg(long, value_name = "ID=WEIGHT", value_parser = weight)]
     weight: Vec<(NodeId, u32)>,
-    /// Set the number of replicas of each key.
+    /// Set the number of replicas of each key. Without this flag, a number that equals that of the
+    /// nodes rises with them, up to three.
     #[arg(long, value_name = "K")]
     replication_factor: Option<u32>,
     /// Set the number of replicas that must store a write at level QUORUM.
