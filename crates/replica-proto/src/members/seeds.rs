@@ -6,9 +6,12 @@ use crate::api::NodeId;
 /// The longest pause between two attempts of a node that is alone.
 const LONGEST_PAUSE_MS: u64 = 1_000;
 
-/// A node with company asks every so many seconds, or as many as there are members. Its seeds then
-/// get about one request a second from the whole cluster, so a restarted seed hears of it before it
-/// takes itself for a new one.
+/// How much longer the pause of the member with the lowest ID is. A seed that has restarted thus hears of the cluster
+/// before it takes itself for a new one.
+const REMINDER_MS: u64 = 1_000;
+
+/// Any other member asks every so many seconds, or as many as there are members. Its seeds then get
+/// about one further request a second from the whole cluster.
 const LEAST_SECONDS: usize = 2;
 
 /// How many addresses of a name a node asks while it is alone. With a single one, nodes that start
@@ -54,8 +57,11 @@ impl Members {
     pub fn take_seed_requests(&mut self) -> Vec<SeedRequest> {
         let is_alone = self.is_alone();
         let addresses = if is_alone { FIRST_ADDRESSES } else { 1 };
+        let is_first = (self.list.members().next()).is_some_and(|(id, _)| id == self.own);
         let is_due = |(alone_ms, any_ms): &mut (u64, u64)| {
-            self.now_ms >= if is_alone { *alone_ms } else { *any_ms }
+            self.now_ms >= *any_ms
+                || is_alone && self.now_ms >= *alone_ms
+                || is_first && self.now_ms >= *alone_ms + REMINDER_MS
         };
         let seeds = self.seeds.iter_mut().enumerate();
         seeds

@@ -253,6 +253,31 @@ fn node_founds_a_cluster_only_after_it_has_reached_a_seed_and_waited() {
 }
 
 #[test]
+fn some_member_asks_each_seed_before_that_could_found_a_cluster() {
+    for (size, seeds) in [(2, 1), (4, 3), (12, 5)] {
+        let mut members: Vec<Members> = (1..=size).map(node).collect();
+        for _ in 0..2 {
+            let (first, others) = members.split_first_mut().expect("some members");
+            others.iter_mut().for_each(|other| connect(first, other));
+        }
+        members.iter_mut().for_each(|it| it.set_seeds(seeds));
+        let mut asked_ms = vec![0; seeds];
+        for now_ms in (500..120_000).step_by(500) {
+            for member in &mut members {
+                // Only the time passes, so that no member fails.
+                member.now_ms = now_ms;
+                for request in member.take_seed_requests() {
+                    asked_ms[request.seed] = now_ms;
+                    member.handle_seed_end(request.seed);
+                }
+            }
+            let is_recent = |ms: &u64| now_ms - ms <= 3_000;
+            assert!(asked_ms.iter().all(is_recent), "{asked_ms:?} at {now_ms}");
+        }
+    }
+}
+
+#[test]
 fn node_founds_no_cluster_while_another_seed_replies_or_if_it_is_no_seed_itself() {
     for is_own_seed in [false, true] {
         let mut new = node(1);
