@@ -151,8 +151,8 @@ impl<V: Value> Node<V> {
     /// as in a new cluster, the call takes 5 s, in which an established member could still appear.
     ///
     /// # Errors
-    /// Fails in the same cases as `ready`, and if the node has no peer because a seed refuses it or
-    /// has a [`Mismatch`].
+    /// Fails in the same cases as `ready`, and if the node has no peer because a seed refuses it,
+    /// has a [`Mismatch`], or has replied for 15 s while [no link opens](Error::NoLink).
     pub async fn synced(&self) -> Result<(), Error> {
         self.engine.synced().await
     }

@@ -129,6 +129,9 @@ impl<P: Policy> Engine<P> {
             if let Some((seed, cause)) = standing.refusal {
                 return Err(Error::SeedRefused { seed, cause });
             }
+            if let Some((seed, cause)) = standing.obstacle {
+                return Err(Error::NoLink { seed, cause });
+            }
             time::sleep(FIRST_PAUSE).await;
             self.ready().await?;
         }

@@ -105,6 +105,17 @@ pub enum Error {
         /// The reason.
         cause: String,
     },
+    /// A gossip node has no peer. A seed replies, but the two cannot connect in both directions.
+    #[error(
+        "the seed {seed} replies, but no link to it opens: {cause}; check the firewall and \
+         `Builder::advertise`"
+    )]
+    NoLink {
+        /// The ID of the seed.
+        seed: NodeId,
+        /// The addresses, and the error of the connection.
+        cause: String,
+    },
     /// The operating system refused the thread that [`Call::wait`](super::Call::wait) needs.
     #[error("cannot start a thread for the request, so nothing was changed: {0}")]
     NoThread(String),

@@ -10,6 +10,9 @@ pub(super) struct Addresses {
     configured: Option<String>,
     /// The address from the peer's latest handshake, and the boot ID of that process.
     pub(super) announced: Option<(String, u64)>,
+    /// The address at which the peer has replied as a seed. It may be a load balancer's, so it comes
+    /// last.
+    pub(super) asked: Option<String>,
     /// The address of the latest outgoing connection that completed its handshake.
     pub(super) working: Option<String>,
 }
@@ -27,7 +30,7 @@ impl Addresses {
         let announced = self.announced.as_ref().map(|(address, _)| address);
         let known = self.listed.iter().chain(&self.configured).chain(announced);
         let mut candidates = Vec::new();
-        for address in self.working.iter().chain(known) {
+        for address in self.working.iter().chain(known).chain(&self.asked) {
             if !candidates.contains(address) {
                 candidates.push(address.clone());
             }

@@ -56,7 +56,15 @@ impl Finder {
         let tcp = connect_to_one(&address.to_string(), times.connect, [address]).await?;
         let reply = time::timeout(times.handshake, joining::exchange(tcp, options, &hello)).await;
         let reply = reply.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))?;
-        Ok(decode_reply(&reply)?)
+        let seed = decode_reply(&reply)?;
+        // Behind NAT, the seed names an address that this node cannot reach.
+        if seed.node != shared.node()
+            && seed.twin.is_none()
+            && let Some(peer) = shared.peer_or_new(seed.node)
+        {
+            peer.addresses().asked = Some(address.to_string());
+        }
+        Ok(seed)
     }
 
     /// Reconnects to all peers under another node ID.

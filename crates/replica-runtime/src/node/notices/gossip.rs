@@ -28,6 +28,9 @@ const RELIST_TICKS: u64 = 50;
 /// The ticks in which another seed can accept a node that one has refused.
 const REFUSAL_TICKS: u64 = 30;
 
+/// The ticks in which a link to a seed that replies must open.
+const LINK_TICKS: u64 = 150;
+
 /// The node's data, and what it knows about its peers' settings.
 pub(in crate::node) trait Local: Send + Sync {
     /// Returns the events that the node has for all keys.
@@ -51,6 +54,8 @@ pub(in crate::node) struct Standing {
     pub(in crate::node) mismatch: Option<(NodeId, Mismatch)>,
     /// A seed that refuses the node, and its reason, while the node has no peer.
     pub(in crate::node) refusal: Option<(String, String)>,
+    /// A seed that keeps replying, and why no link to it opens, while the node has no peer.
+    pub(in crate::node) obstacle: Option<(NodeId, String)>,
 }
 
 /// The refusals of seeds since another node last accepted this one.
@@ -69,6 +74,9 @@ pub(super) struct Gossip {
     seeds: Option<Asking>,
     latest_seed: Option<NodeId>,
     refusal: Option<Refusal>,
+    /// The latest other seed that has replied since the node last had a link, with the ticks of
+    /// the first and the latest reply.
+    replies: Option<(NodeId, u64, u64)>,
     /// The ID that this node had before it met a twin.
     given_up: Option<NodeId>,
     /// What the transport was last told to dial, and what the handle was last told.
@@ -101,6 +109,7 @@ impl Gossip {
             seeds,
             latest_seed: None,
             refusal: None,
+            replies: None,
             given_up: None,
             dialled: Vec::new(),
             revision: None,
@@ -153,6 +162,8 @@ impl Gossip {
             self.latest_seed = Some(seed.node).filter(|it| *it != self.members.own());
             if self.latest_seed.is_some() {
                 self.refusal = None;
+                let first_tick = self.replies.map_or(self.ticks, |(_, first, _)| first);
+                self.replies = Some((seed.node, first_tick, self.ticks));
             }
             self.members
                 .handle_contact(seed.node, Some(seed.address), elapsed_ms);
@@ -272,7 +283,22 @@ impl Gossip {
         }
         let is_lasting = |refusal: &&Refusal| self.ticks >= refusal.first_tick + REFUSAL_TICKS;
         let refusal = self.refusal.as_ref().filter(is_lasting);
+        let has_ended = |(.., latest): &mut (_, _, u64)| self.ticks >= *latest + LINK_TICKS;
+        self.replies.take_if(|it| has_link || has_ended(it));
+        let obstacle = (self.replies)
+            .filter(|(_, first, latest)| *latest >= first + LINK_TICKS)
+            .map(|(seed, ..)| (seed, describe_obstacle(host, own, seed)));
+        if let Some((seed, cause)) = &obstacle
+            && self.standing.borrow().obstacle.is_none()
+        {
+            tracing::error!(
+                seed = seed.0,
+                cause,
+                "a seed replies, but no link to it opens"
+            );
+        }
         let standing = Standing {
+            obstacle,
             refusal: refusal.map(|it| (it.seed.clone(), it.cause.clone())),
             new_id: Some(own).filter(|own| *own != host.node()),
             learned_peers: self
@@ -299,6 +325,18 @@ impl Gossip {
             roster.events_since(&before).for_each(|event| log(&event));
         }
     }
+}
+
+/// Says which direction of the link between this node and `seed` fails, and at which address.
+fn describe_obstacle(host: &Host, own: NodeId, seed: NodeId) -> String {
+    let at = |node| (host.address_of(node)).map_or_else(String::new, |it| format!(" at {it}"));
+    let trouble = host.trouble(seed);
+    let trouble = trouble.map_or_else(String::new, |it| format!(" ({it})"));
+    format!(
+        "this node must reach the seed{}, and the seed must reach this node{}{trouble}",
+        at(seed),
+        at(own)
+    )
 }
 
 /// Returns an ID that is no number of a node.

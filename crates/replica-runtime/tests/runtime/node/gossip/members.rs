@@ -194,6 +194,31 @@ async fn node_that_its_only_seed_refuses_fails_to_sync() -> TestResult {
     Ok(())
 }
 
+/// Nothing listens on this port, as at a private address that is seen from outside.
+const UNREACHABLE: &str = "127.0.0.1:1";
+
+#[tokio::test]
+async fn seed_that_names_an_unreachable_address_is_dialled_where_it_has_replied() -> TestResult {
+    let (seed, address) = seed();
+    let seed = seed.advertise(UNREACHABLE).start::<Text>().await?;
+    seed.put("key", &text("value")).await?;
+    let node = copy(address).start::<Text>().await?;
+    tokio::time::timeout(LIMIT, node.synced()).await??;
+    assert_eq!(node.get("key").await?, Some(text("value")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn node_that_its_seed_cannot_reach_fails_to_sync_and_names_the_address() -> TestResult {
+    let (seed, address) = seed();
+    let _seed = seed.start::<Text>().await?;
+    let node = copy(address).advertise(UNREACHABLE).start::<Text>().await?;
+    let error = (tokio::time::timeout(LIMIT, node.synced()).await?).expect_err("it has no link");
+    let expected = format!("must reach this node at {UNREACHABLE}");
+    assert!(error.to_string().contains(&expected), "{error}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn test_cluster_under_gossip_settles_after_a_join_and_a_stop() {
     let mut cluster = Cluster::<Gossip>::start_with(3, |_, builder| builder.gossip(2)).await;
