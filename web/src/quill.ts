@@ -11,6 +11,7 @@ import type { DeltaOp, RichTextEdits } from "./types.js";
  * The editor shares its selection as the presence field `selection`. It shows the selections of
  * others with their presence fields `name` and `color` (`#rrggbb`). The editor is disabled while
  * the document is read-only. The document's changes reach the editor with the source `"remote"`.
+ * A video appears only if the editor's `formats` or `registry` list it.
  * Bind before you add an `editor-change` listener that edits.
  */
 export function bindQuill(

@@ -102,6 +102,18 @@ test("formats and embeds that an editor does not know stay in the document", asy
   await until(a, () => doc.value.ops, [...unknown, { insert: "y\n" }]);
 });
 
+test("another writer's video appears only in an editor that lists the format", async () => {
+  for (const [options, frames] of [
+    [{}, 0],
+    [{ formats: ["video"] }, 1],
+  ]) {
+    const [a, b] = await editors(newName(), "\n", options);
+    await a.evaluate(() => doc.edit.applyDelta([{ insert: { video: "/none" } }, { insert: "x" }]));
+    await until(b, () => quill.getText().includes("x"));
+    assert.equal(await b.locator("iframe").count(), frames);
+  }
+});
+
 test("a formula without KaTeX and a senseless format leave the other formats", async () => {
   const [a] = await editors();
   const bold = { insert: "x", attributes: { bold: true } };

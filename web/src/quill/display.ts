@@ -74,6 +74,9 @@ export function displayed(quill: Quill, ops: readonly DeltaOp[]): Delta {
 
 /** A formula needs KaTeX, for example. Images are not tried, because that would load them. */
 function canCreate(quill: Quill, kind: string, value: unknown): boolean {
+  // A video is an iframe, which any writer could then load in every reader's page.
+  const hasOwnFormats = quill.options.registry !== classesOf(quill).DEFAULTS.registry;
+  if (kind === "video" && !hasOwnFormats) return false;
   if (kind === "image" || kind === "video") return typeof value === "string";
   try {
     quill.scroll.create(kind, value).detach();
