@@ -12,8 +12,8 @@ export interface ClientOptions {
   /** The `ws://` or `wss://` URLs of the nodes. The client uses one at a time. */
   urls: readonly string[];
   token: Token;
-  /** A name for the IndexedDB database, one per user and cluster. Without it, nothing is kept. */
-  storage?: string;
+  /** A name for the IndexedDB database, one per user and cluster. With `null`, nothing is kept. */
+  storage: string | null;
   /** The module with the document types: your own, or one of `crdt-client/wasm/*`. */
   wasm?: WasmModule;
 }
@@ -55,7 +55,7 @@ export class Client {
     // The package has no declaration of `Exports`, so the signature cannot name it.
     const wasm = loaded as Exports;
     this.#wasm = wasm;
-    this.#database = new Database(storage, (name) => this.#afterOtherTab(name));
+    this.#database = new Database(storage ?? undefined, (name) => this.#afterOtherTab(name));
     const hasStorage = this.#database.isEnabled;
     let device;
     try {
@@ -309,13 +309,13 @@ async function askBrowser(method: "persist" | "persisted"): Promise<boolean> {
 }
 
 function checkOptions(options: unknown): void {
-  checkArgument(isRecord(options), "`Client.open` takes an object with `urls` and `token`");
+  checkArgument(isRecord(options), "`Client.open` takes `urls`, `token` and `storage`");
   const { urls, token, storage } = options;
   const isUrl = (url: unknown) => typeof url === "string" && /^wss?:\/\/\S+$/.test(url);
   const hasUrls = Array.isArray(urls) && urls.length > 0 && urls.every(isUrl);
   checkArgument(hasUrls, "`urls` must be an array of at least one ws:// or wss:// URL");
   const isToken = typeof token === "string" || typeof token === "function";
   checkArgument(isToken, "`token` must be a string or a function");
-  const isName = storage === undefined || (typeof storage === "string" && storage !== "");
-  checkArgument(isName, "`storage` must be a name, such as the ID of the user");
+  const isName = storage === null || (typeof storage === "string" && storage !== "");
+  checkArgument(isName, "`storage` must be a name, such as the user's ID, or null to keep no edits");
 }

@@ -24,7 +24,7 @@ const files = {
     import { Client, recordJson, text } from "crdt-client";
     import { useSyncExternalStore } from "react";
     import { createRoot } from "react-dom/client";
-    const client = await Client.open({ urls: ["${cluster.urls[0]}"], token: "writer" });
+    const client = await Client.open({ urls: ["${cluster.urls[0]}"], token: "writer", storage: null });
     const card = await client.document(recordJson<{ title: string }>(), "records/card");
     card.fillTemplate({ title: text("Plan") });
     function Title() {
@@ -42,20 +42,20 @@ const files = {
     import { EditorView } from "codemirror";
     import { Client, Json } from "crdt-client";
     import { sharedText } from "crdt-client/codemirror";
-    const client = await Client.open({ urls: [], token: "" });
+    const client = await Client.open({ urls: [], token: "", storage: null });
     new EditorView({ extensions: sharedText(await client.document(Json, "lists/a"), "/body") });`,
   "core.ts": `
     import { Client, RichText } from "crdt-client/core";
     import * as wasm from "crdt-client/wasm/rich-text";
-    const client: import("crdt-client").Client = await Client.open({ urls: [], token: "", wasm });
+    const client: import("crdt-client").Client = await Client.open({ urls: [], token: "", storage: null, wasm });
     await client.document(RichText, "notes/a");
     // @ts-expect-error This entry has no default module.
-    await Client.open({ urls: [], token: "" });`,
+    await Client.open({ urls: [], token: "", storage: null });`,
   "module.js": `
     import { Client as Full } from "crdt-client";
     import { Client, documentType } from "crdt-client/core";
     const [module, type, name, template, absent] = process.argv.slice(2);
-    const options = { urls: ["${cluster.urls[0]}"], token: "writer" };
+    const options = { urls: ["${cluster.urls[0]}"], token: "writer", storage: null };
     const small = await Client.open({ ...options, wasm: await import(module) });
     const written = await small.document(documentType(type), name);
     written.fillTemplate(JSON.parse(template));

@@ -165,6 +165,12 @@ test("a store belongs to one user, and no tab refills it after it is erased", as
   await gives(a, () => indexedDB.databases(), [{ name: "crdt-client/other", version: 1 }]);
 });
 
+test("a client opens only if it is told where to keep its edits", async () => {
+  const page = await open(newName());
+  const connect = () => app.codeOf(() => app.connect({ storage: undefined }));
+  await gives(page, connect, "invalidArgument");
+});
+
 const UNAVAILABLE = {
   missing: () => delete window.indexedDB,
   forbidden: () => {
@@ -191,7 +197,7 @@ for (const [how, prepare] of Object.entries(UNAVAILABLE)) {
 
 test("with IndexedDB full, sync continues, and saving resumes once there is space", async () => {
   const name = newName();
-  const page = await open(name, { storage: undefined });
+  const page = await open(name, { storage: null });
   const session = await page.context().newCDPSession(page);
   await session.send("Storage.overrideQuotaForOrigin", { origin, quotaSize: 1 });
   await reload(page, name);
@@ -251,7 +257,7 @@ test("forgetting an open document of the wrong type keeps the edits of the other
 
 test("without storage, close names the documents whose edits it drops", async () => {
   const name = newName();
-  const page = await open(name, { storage: undefined });
+  const page = await open(name, { storage: null });
   await page.evaluate(async () => {
     await (await app.open("notes/unedited")).synced();
     client.disconnect();
@@ -269,7 +275,7 @@ test("without storage, close waits for a reachable node to confirm the edits", a
   await page.clock.install();
   await page.clock.pauseAt(Date.now() + 60_000);
   await page.evaluate(async (name) => {
-    const other = await app.connect({ storage: undefined });
+    const other = await app.connect({ storage: null });
     (await other.document(app.RichText, name)).splice("", 0, 0, "a");
     await other.close();
   }, name);
@@ -421,6 +427,6 @@ test("the status says whether the browser has granted persistent storage", async
   await gives(page, request, [true, true]);
   await reload(page, name);
   await gives(page, () => doc.status.persistent, true);
-  await reload(page, name, { storage: undefined });
+  await reload(page, name, { storage: null });
   await gives(page, request, [false, false]);
 });

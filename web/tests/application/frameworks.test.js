@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { reactive, ref } from "vue";
 
 async function offlineClient() {
-  const client = await Client.open({ urls: ["ws://127.0.0.1:8201"], token: "" });
+  const client = await Client.open({ urls: ["ws://127.0.0.1:8201"], token: "", storage: null });
   client.disconnect();
   onTestFinished(() => client.erase());
   return client;

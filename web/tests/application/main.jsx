@@ -40,7 +40,7 @@ window.app = {
 
   /** Opens the user's documents on another device. Returns the titles, and then the bodies. */
   async otherDevice(urls) {
-    const other = await Client.open({ urls, token: "writer" });
+    const other = await Client.open({ urls, token: "writer", storage: null });
     const index = await other.document(recordJson(), `records/${state.user}/index`);
     await index.refresh();
     const ids = index.value.notes.map(({ id }) => id);

@@ -7,7 +7,7 @@ import "quill/dist/quill.core.css";
 import { QuillBinding } from "y-quill";
 import * as Y from "yjs";
 
-const client = await Client.open({ urls: ["ws://127.0.0.1"], token: "" });
+const client = await Client.open({ urls: ["ws://127.0.0.1"], token: "", storage: null });
 client.disconnect();
 
 const add = (tag) => document.body.appendChild(document.createElement(tag));
