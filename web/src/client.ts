@@ -187,8 +187,17 @@ export class Client {
     return (this.#closing ??= this.#close());
   }
 
-  /** Closes the client and deletes its storage, even unconfirmed edits. Other tabs close too. */
-  async erase(): Promise<void> {
+  /**
+   * Closes the client and deletes its storage. Other tabs close too. Without `discardEdits`, it
+   * changes nothing and rejects if the cluster lacks some edits, or if the client is closed.
+   */
+  async erase({ discardEdits = false }: { discardEdits?: boolean } = {}): Promise<void> {
+    const names = discardEdits ? [] : await this.unconfirmed();
+    if (names.length > 0) {
+      const advice = "await `stored`, or pass `discardEdits: true`";
+      const message = `the edits of ${JSON.stringify(names)} are not confirmed; ${advice}`;
+      throw new CrdtError("unconfirmed", message);
+    }
     await this.close().catch(() => {});
     await this.#database.erase();
   }

@@ -11,6 +11,7 @@ export type ErrorCode =
   | "incompatible"
   | "invalidArgument"
   | "storage"
+  | "unconfirmed"
   | "localCopy"
   | "closed";
 

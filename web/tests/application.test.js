@@ -166,7 +166,7 @@ class Session {
     await page.waitForSelector("fieldset");
     await confirmed(page);
     await page.evaluate(async () => {
-      const erasing = client.erase();
+      const erasing = client.erase({ discardEdits: true });
       app.render();
       await erasing;
     });

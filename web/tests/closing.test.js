@@ -34,7 +34,7 @@ const isTold = (page) =>
 const ENDINGS = {
   close: () => doc.close(),
   forget: () => client.forget(doc.name),
-  erase: () => client.erase(),
+  erase: () => client.erase({ discardEdits: true }),
 };
 
 for (const [name, end] of Object.entries(ENDINGS)) {

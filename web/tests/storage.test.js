@@ -159,7 +159,9 @@ test("a store belongs to one user, and no tab refills it after it is erased", as
   const other = await open(name, { beside: a, offline, storage: "other" });
   await gives(other, () => doc.text(), "");
   const b = await open(name, { beside: a, offline });
-  await a.evaluate(() => client.erase());
+  await gives(a, () => app.codeOf(() => client.erase()), "unconfirmed");
+  await gives(a, () => [doc.closed, doc.text()], [false, "private"]);
+  await a.evaluate(() => client.erase({ discardEdits: true }));
   await until(b, () => doc.closed);
   await b.evaluate(() => client.close());
   await gives(a, () => indexedDB.databases(), [{ name: "crdt-client/other", version: 1 }]);

@@ -9,7 +9,7 @@ import { reactive, ref } from "vue";
 async function offlineClient() {
   const client = await Client.open({ urls: ["ws://127.0.0.1:8201"], token: "", storage: null });
   client.disconnect();
-  onTestFinished(() => client.erase());
+  onTestFinished(() => client.erase({ discardEdits: true }));
   return client;
 }
 
