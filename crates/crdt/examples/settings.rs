@@ -4,7 +4,6 @@
 
 #![expect(clippy::disallowed_types, reason = "an application does its own I/O")]
 
-use crdt::lattice::Difference as _;
 use crdt::{HybridClock, Lattice as _, LwwMap, Timestamp};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -54,7 +53,8 @@ impl Settings {
 
     /// Merges another node's delta or whole map.
     fn merge(&mut self, other: &Map, now_ms: u64) -> Result {
-        let news = other.difference(&self.map);
+        // The map changes only once the rows are stored. A clone shares its entries.
+        let news = self.map.clone().join_news(other);
         self.clock.observe(news.latest_timestamp(), now_ms)?;
         self.store(&news)
     }

@@ -131,3 +131,24 @@ proptest! {
         prop_assert_eq!(serde_json::from_value(json!(joined)).ok(), Some(joined));
     }
 }
+
+#[test]
+fn rows_agree_with_a_map_that_has_joined_a_purged_export() -> serde_json::Result<()> {
+    for purged_up_to in 0..12 {
+        let mut rows = Vec::from_iter((1..=10).map(|key| (key, Some(key), Timestamp(key))));
+        let mut map = LwwMap::from_entries(rows.clone());
+        let mut export = json!(LwwMap::from_entries(rows[4..6].to_vec()));
+        export["purged_up_to"] = json!(Timestamp(purged_up_to));
+        let news = map.join_news(&serde_json::from_value(export)?);
+        rows.extend(
+            news.entries()
+                .map(|(key, value, time)| (*key, value.copied(), time)),
+        );
+
+        let mut reloaded = LwwMap::from_entries(rows);
+        assert!(reloaded.iter().eq(map.iter()), "{reloaded} and {map}");
+        let _delta = reloaded.insert(1, 0, Timestamp(purged_up_to.max(1) + 1));
+        assert_eq!(reloaded.get(&1), Some(&0), "any later write wins");
+    }
+    Ok(())
+}

@@ -3,7 +3,7 @@
 use super::{Behind, Horizon, LwwMap, LwwWrite, SortedMap, Timestamp};
 use crate::causal::{Change, MergeReport};
 use crate::collections::sorted_map::{Fresh, Met, Policy};
-use crate::lattice::Lattice;
+use crate::lattice::{Difference, Lattice};
 use alloc::vec::Vec;
 use core::fmt::Debug;
 
@@ -100,6 +100,25 @@ where
         self.merge(other.purged_up_to, untold, |entries, winners| {
             entries.merge_owned(other.entries, winners)
         })
+    }
+
+    /// Joins `other`, and returns the entries that have changed, to store as rows or to forward.
+    ///
+    /// If `other` has [purged](Self::purged_up_to) the removal of a key that had a value here, the
+    /// result has a tombstone for that key just above the purge. That tombstone wins over no write
+    /// that the purge allows. [`Difference::join_news`] returns the same without those tombstones.
+    #[must_use = "the news are what is worth storing"]
+    pub fn join_news(&mut self, other: &Self) -> Self {
+        let mut news = other.difference(self);
+        let purged = other.purged_up_to.filter(|time| !self.is_past(*time));
+        let before = purged.map(|time| (self.clone(), Timestamp(time.0.saturating_add(1))));
+        self.join(&news);
+        if let Some((before, time)) = before {
+            for key in before.keys().filter(|key| self.timestamp(*key).is_none()) {
+                let _delta = news.remove(key.clone(), time);
+            }
+        }
+        news
     }
 
     /// Joins `other`, like [`join`](Lattice::join), and reports which keys changed.
