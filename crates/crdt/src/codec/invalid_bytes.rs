@@ -9,7 +9,7 @@
 pub enum InvalidBytes {
     /// A list that must be strictly ascending is out of order or has duplicates. The field names
     /// the list.
-    #[error("{0}: not in strictly ascending order")]
+    #[error("{0}: has duplicates, or is not in the ascending order that binary formats need")]
     Unsorted(&'static str),
     /// A counter is zero, but counters start at 1.
     #[error("a counter is zero, but counters start at 1")]

@@ -65,7 +65,9 @@ pub(crate) fn put_in_order<T>(
     }
     list.sort_unstable_by(&order);
     let is_distinct = list.is_sorted_by(|a, b| order(a, b).is_lt());
-    is_distinct.then_some(()).ok_or(InvalidBytes::Twice(what))
+    is_distinct
+        .then_some(())
+        .ok_or(InvalidBytes::Unsorted(what))
 }
 
 /// Decodes a list, and [puts it in order](put_in_order). It fails at once if an item repeats the

@@ -69,6 +69,13 @@ fn refused<T: DeserializeOwned + Debug>(shape: &impl Serialize, why: &str) {
     assert!(decoded.is_err(), "{text} decodes as {decoded:?}");
 }
 
+/// Refused in postcard, but sorted in JSON.
+#[track_caller]
+fn unsorted<T: DeserializeOwned + Debug>(shape: &impl Serialize) {
+    assert!(postcard::from_bytes::<T>(&bytes(shape)).is_err());
+    serde_json::from_value::<T>(serde_json::json!(shape)).expect("text may have any order");
+}
+
 /// Several maps and lists have one order on the wire; in text the entries of an object may be moved about, but
 /// none may be there twice.
 #[test]
@@ -77,7 +84,7 @@ fn views_and_promises_with_entries_out_of_order_or_twice_are_refused() {
         positions: list.iter().map(|(p, ids)| (*p, ids.to_vec())).collect(),
     };
     accepted::<OwnerView>(&of(&[(0, &[1, 11]), (1, &[5])]));
-    refused::<OwnerView>(&of(&[(0, &[11, 1])]), "ascending");
+    unsorted::<OwnerView>(&of(&[(0, &[11, 1])]));
     refused::<OwnerView>(&of(&[(0, &[1, 1])]), "ascending");
     refused::<OwnerView>(&of(&[(0, &[1]), (0, &[11])]), "ascending");
     let promise = |time| Promise {
@@ -109,7 +116,7 @@ fn closed_writers_that_no_replica_can_have_noted_are_refused() {
         left: left.iter().map(|&(r, c)| dot(r, c)).collect(),
     };
     accepted::<Closed>(&shape(&[1, 7], &[(7, 1), (7, 3)]));
-    refused::<Closed>(&shape(&[7, 1], &[]), "ascending");
+    unsorted::<Closed>(&shape(&[7, 1], &[]));
     refused::<Closed>(&shape(&[7, 7], &[]), "ascending");
     refused::<Closed>(&shape(&[1], &[(7, 1)]), "not closed");
     refused::<Closed>(&shape(&[7], &[(7, u64::MAX)]), "too large");

@@ -2,9 +2,9 @@
 
 use crdt::causal::VersionVector;
 use crdt::lattice::{Difference as _, MapOf, Max, SetUnion};
+use crdt::set::RemoveWinsSet;
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, Float, Lattice as _, LwwMap, MvRegister, ObjectId,
-    ReplicaId, Timestamp,
+    Causal, CausalReplica, Float, Lattice as _, LwwMap, MvRegister, ObjectId, ReplicaId, Timestamp,
 };
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
@@ -54,7 +54,7 @@ fn json_may_list_keys_and_elements_in_any_order() {
     let concurrent = register((1..=3).map(|id| clock([(id, 1)])));
     check_order(&concurrent.expect("it is valid"), "");
 
-    let mut set = CausalReplica::<AddWinsSet<String>>::new(ObjectId(1), ReplicaId(1));
+    let mut set = CausalReplica::<RemoveWinsSet<String>>::new(ObjectId(1), ReplicaId(1));
     let _deltas = keys().map(|key| set.change(|set| set.add(key)));
     let state: &Causal<_> = set.state();
     check_order(state, "/store");

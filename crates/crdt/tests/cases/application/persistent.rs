@@ -198,8 +198,8 @@ fn persistent_and_plain_types_have_the_same_envelopes() {
 }
 
 #[test]
-fn unsorted_or_empty_entries_are_refused() {
-    for text in ["[[2,[1]],[1,[1]]]", "[[1,[2,2]]]", "[[1,[]]]"] {
+fn repeated_or_empty_entries_are_refused() {
+    for text in ["[[2,[1]],[1,[1]],[2,[1]]]", "[[1,[2,2]]]", "[[1,[]]]"] {
         assert!(serde_json::from_str::<Tags>(text).is_err(), "{text}");
     }
 }

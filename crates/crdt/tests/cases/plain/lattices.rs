@@ -82,9 +82,9 @@ fn bytes_of_maps_and_sets_that_no_replica_can_have_made_are_refused() {
     };
     let one = r#"[1,{"some":1}]"#;
     assert!(refused(&format!("[{one},{one}]")).contains("ascending"));
-    assert!(refused(r#"[[2,{"some":1}],[1,{"some":1}]]"#).contains("ascending"));
+    assert!(refused(&format!(r#"[{one},[0,{{"some":1}}],{one}]"#)).contains("duplicates"));
     assert!(refused(r#"[[2,"none"]]"#).contains("empty"));
-    assert!(serde_json::from_str::<SetUnion<u8>>("[2,1]").is_err());
+    assert!(postcard::from_bytes::<SetUnion<u8>>(&[2, 2, 1]).is_err());
     assert!(serde_json::from_str::<SetUnion<u8>>("[1,1]").is_err());
 }
 

@@ -99,5 +99,5 @@ fn versions_that_no_register_holds_together_are_refused() {
     let new = r#"{"clock":[[1,2]],"value":7}"#;
     assert!(refused(&format!("[{old},{new}]")).contains("obsolete"));
     assert!(refused(&format!("[{old},{old}]")).contains("ascending"));
-    assert!(refused(&format!("[{new},{old}]")).contains("ascending"));
+    assert!(refused(&format!("[{new},{old}]")).contains("obsolete"));
 }

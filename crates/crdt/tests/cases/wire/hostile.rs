@@ -194,6 +194,13 @@ fn refused<T: DeserializeOwned + Debug>(shape: &impl Serialize, why: &str) {
     assert!(decoded.is_err(), "{text} decodes as {decoded:?}");
 }
 
+/// Refused in postcard, but sorted in JSON.
+#[track_caller]
+fn unsorted<T: DeserializeOwned + Debug>(shape: &impl Serialize) {
+    assert!(postcard::from_bytes::<T>(&bytes(shape)).is_err());
+    serde_json::from_value::<T>(serde_json::json!(shape)).expect("text may have any order");
+}
+
 /// Contexts and vectors: unsorted, overlapping or touching ranges, counters that overflow or are zero.
 #[test]
 fn hostile_contexts_are_refused() {
@@ -216,8 +223,8 @@ fn hostile_contexts_are_refused() {
     accepted::<CausalContext>(&ranges(&[(1, &[(u64::MAX - 1, 0)])]));
     accepted::<CausalContext>(&ranges(&[(1, &[(0, u64::MAX - 1)])]));
     // Compact formats count replicas from one to the next: neither a gap of zero nor an overflow.
-    refused::<VersionVector>(&counters(&[(u64::MAX, 1), (1, 1)]), "ascending");
-    refused::<VersionVector>(&counters(&[(1, 1), (0, 2)]), "ascending");
+    unsorted::<VersionVector>(&counters(&[(u64::MAX, 1), (1, 1)]));
+    unsorted::<VersionVector>(&counters(&[(1, 1), (0, 2)]));
     assert!(serde_json::from_str::<VersionVector>("[[2,1],[2,1]]").is_err());
     refused::<VersionVector>(&counters(&[(1, 0)]), "zero");
 }
@@ -348,10 +355,10 @@ fn hostile_maps_are_refused() {
         "have the same dot",
     );
     let two = siblings(&[(2, 1)]);
-    refused::<Map>(
-        &map(vec![(20, one()), (10, two.clone())], &[(1, 1), (2, 1)]),
-        "ascending",
-    );
+    unsorted::<Map>(&map(
+        vec![(20, one()), (10, two.clone())],
+        &[(1, 1), (2, 1)],
+    ));
     refused::<Map>(
         &map(vec![(10, one()), (10, two)], &[(1, 1), (2, 1)]),
         "ascending",
