@@ -15,14 +15,13 @@ use crdt::store::{Claim, KeyListing, Listing};
 use crdt::{Edit, ReplicaId, Timestamp};
 use std::sync::Arc;
 
+use super::issuing::before_own_slot;
 use super::read::{Query, send_state};
 use super::sessions;
 use super::state::{Attempted, Executed, Job, Jobs};
 use super::verdicts::judge_below_fence;
 use super::write::reply_written;
-use crate::api::{
-    ClockKind, Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict, node_of,
-};
+use crate::api::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict, node_of};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::Waiter;
 use crate::protocol::partition::clock_skew;
@@ -316,24 +315,6 @@ impl<P: Policy> Jobs<P> {
         queue.paused_until_ms = until_ms;
         self.wake_at(until_ms);
     }
-}
-
-/// Raises `above` until the next Lamport timestamp is one that no other replica takes, and then by
-/// `skipped` such timestamps. A hybrid clock has a slot of its own.
-///
-/// A replica cannot tell whether a ballot has skipped a write whose timestamp ties with another.
-pub(super) fn before_own_slot<P: Policy>(
-    cx: &Context<P>,
-    above: Timestamp,
-    skipped: u64,
-) -> Timestamp {
-    if cx.config.clock != ClockKind::Lamport {
-        return above;
-    }
-    let slots = cx.peers().all().count() as u64 + 1;
-    let own = cx.peers().all().filter(|it| *it < cx.config.node).count() as u64;
-    let last = above.max(cx.local.clock().last()).0;
-    Timestamp(last.saturating_add((own + slots - last % slots) % slots + skipped * slots))
 }
 
 /// Sends a round's event to the rivals that are leaving the partition. They get no write-back, and

@@ -18,7 +18,8 @@ use bytes::Bytes;
 use crdt::causal::Dot;
 use crdt::{ReplicaId, Timestamp};
 
-use super::ballots::{PATIENCE_DIVISOR, before_own_slot};
+use super::ballots::PATIENCE_DIVISOR;
+use super::issuing::before_own_slot;
 use super::ordering::needed_for_order;
 use super::state::{Attempt, Coordinator, EventStatus, Job, Objection, Writes};
 use super::verdicts::{fate, is_live};

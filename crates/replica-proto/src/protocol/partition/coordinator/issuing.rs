@@ -1,11 +1,11 @@
 //! Applying a write to the local map, which gives the write its event.
 
+use crdt::Timestamp;
 use crdt::causal::DotStore as _;
 use std::sync::Arc;
 
-use super::ballots::before_own_slot;
 use super::state::{Attempt, EventStatus, Issued, NewWrite, Writes};
-use crate::api::{Level, Policy, RequestError};
+use crate::api::{ClockKind, Level, Policy, RequestError};
 use crate::protocol::partition::clock_skew;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::LocalWrite;
@@ -77,4 +77,22 @@ impl<P: Policy> Writes<P> {
             reply: applied.reply,
         })
     }
+}
+
+/// Raises `above` until the next Lamport timestamp is one that no other replica takes, and then by
+/// `skipped` such timestamps. A hybrid clock has a slot of its own.
+///
+/// A replica cannot tell whether a ballot has skipped a write whose timestamp ties with another.
+pub(super) fn before_own_slot<P: Policy>(
+    cx: &Context<P>,
+    above: Timestamp,
+    skipped: u64,
+) -> Timestamp {
+    if cx.config.clock != ClockKind::Lamport {
+        return above;
+    }
+    let slots = cx.peers().all().count() as u64 + 1;
+    let own = cx.peers().all().filter(|it| *it < cx.config.node).count() as u64;
+    let last = above.max(cx.local.clock().last()).0;
+    Timestamp(last.saturating_add((own + slots - last % slots) % slots + skipped * slots))
 }
