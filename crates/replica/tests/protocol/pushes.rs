@@ -234,8 +234,13 @@ fn node_that_shuts_down_keeps_no_push() {
     pair.nodes[0].handle_leave();
     pair.take_outputs(0);
     assert_eq!(pair.keys_in_flight(), [1, 2]);
-    pair.put(0, 3, 64);
-    assert_eq!(pair.keys_in_flight(), [1, 2], "it takes no further write");
+    let late = Request::new(Command::put("late".into(), "v".into()), Level::One);
+    pair.nodes[0].handle_request(RequestId(9), late, pair.now);
+    let outputs = pair.nodes[0].take_ready().outputs;
+    assert!(matches!(
+        outputs[..],
+        [NodeOutput::Reply { result: Err(_), .. }]
+    ));
 }
 
 #[test]
@@ -246,16 +251,19 @@ fn node_that_shuts_down_waits_until_its_pushes_have_room() {
         assert!(!pair.nodes[0].is_awaited(), "it stays");
         pair.nodes[0].handle_leave();
         pair.take_outputs(0);
-        let mut sent = pair.keys_in_flight().iter().sum::<usize>();
         for _ in 0..100 {
             if !pair.nodes[0].is_awaited() {
                 break;
             }
             pair.deliver();
-            sent += pair.keys_in_flight().iter().sum::<usize>();
         }
         assert!(!pair.nodes[0].is_awaited());
-        assert_eq!(sent, keys, "{bytes} bytes each");
+        pair.deliver();
+        let partitions = pair.nodes[1].partitions();
+        let arrived: usize = partitions
+            .map(|(_, it)| it.replica().map().iter().count())
+            .sum();
+        assert_eq!(arrived, keys, "{bytes} bytes each");
     }
 }
 

@@ -352,7 +352,7 @@ fn empty_rows_are_skipped_and_other_columns_are_reported() {
             &["error: ... no header with the column `mail`"],
         ),
         (
-            "a.csv --key-column 2",
+            "a.csv --no-header --key-column 2",
             people,
             &["error: column 2 would be both ... --value-column"],
         ),

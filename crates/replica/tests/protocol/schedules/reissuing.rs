@@ -161,17 +161,18 @@ fn put_fails_although_its_restarted_look_up_finds_an_event_of_its_node() {
 #[test]
 fn put_that_wins_a_tie_with_a_ballot_and_is_then_taken_succeeds() {
     let mut bench = cluster(3);
-    let put = bench.start_write(A, RegisterWrite::put("v"), Level::Quorum);
+    // The first ballot of A has the timestamp of a first plain write.
+    let put = bench.start_write(B, RegisterWrite::put("v"), Level::Quorum);
     let late = bench.take(|_| true);
-    bench.write_among(&[B, C], take());
-    let taken = bench.start_write(B, take(), Level::Quorum);
-    bench.deliver(|f| f.goes(B, C));
+    bench.write_among(&[A, C], take());
+    let taken = bench.start_write(A, take(), Level::Quorum);
+    bench.deliver(|f| f.goes(A, C));
     late.into_iter().for_each(|flight| bench.arrive(flight));
-    bench.run(|f| f.among(&[B, C]));
+    bench.run(|f| f.among(&[A, C]));
     assert_eq!(bench.result(taken).value, Some("v".into()));
     bench.run(|_| true);
     assert!(bench.is_written(put), "{:?}", bench.reply(put));
-    assert_eq!(bench.stored(A), None);
+    assert_eq!(bench.stored(B), None);
 }
 
 /// Runs puts and takes with messages in a random order, and returns the values that were taken.
