@@ -123,7 +123,7 @@ pub use nesting::Crdt;
 pub use parse::ParseIdError;
 pub use read_context::{ReadContext, ReadContextError};
 pub(crate) use remove_wins::RemoveWins;
-pub use replica::{CausalReplica, IdentityReused, ObjectId};
+pub use replica::{CausalReplica, IdInUse, IdentityReused, ObjectId};
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
 #[cfg(feature = "documents")]
 pub use unknown::Unknown;

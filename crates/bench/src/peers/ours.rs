@@ -37,7 +37,13 @@ fn causal<S: DotStore>(
 
 /// A handle on a copy of a state.
 pub fn writer<S: DotStore>(id: u64, state: Causal<S>) -> CausalReplica<S> {
-    CausalReplica::restore(OBJECT, ReplicaId(id), state).expect("few events")
+    CausalReplica::resume(
+        OBJECT,
+        ReplicaId(id),
+        state,
+        crdt::causal::Frontier::default(),
+    )
+    .expect("few events")
 }
 
 pub fn set<E: Element>(adds: &[Add], removed: &[u64]) -> Causal<Set<E>> {

@@ -78,6 +78,17 @@ pub struct IdentityReused {
     pub counter: u64,
 }
 
+/// The error returned when a replica is restored under an ID that has written before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "replica {replica} has written before, and an older state would reuse its dots; pass a new \
+     replica ID, or call `resume` if the state has all its writes"
+)]
+pub struct IdInUse {
+    /// The replica ID.
+    pub replica: ReplicaId,
+}
+
 impl IdentityReused {
     /// Rejects a `counter` above `minted`, the number of dots that `replica` has generated.
     pub(crate) const fn check(replica: ReplicaId, minted: u64, counter: u64) -> Result<(), Self> {
@@ -106,44 +117,59 @@ impl<S: DotStore> CausalReplica<S> {
         }
     }
 
-    /// Restores a replica from a persisted state.
+    /// Restores a replica from a persisted state, under a new replica ID.
     ///
-    /// **Pass a new replica ID**, unless `state` includes every dot ever generated under the
-    /// previous one. A backup, or a file from before the last change, does not. Under the previous
-    /// ID, the next write would reuse a dot. The replicas would then differ forever, although
-    /// [`join`](Self::join) succeeds and their [`Digest`]s are equal. To detect this, compare the
-    /// states or their encoded bytes, or call [`join_checked`](Self::join_checked) with a full
-    /// state. `Document::open` in the [`document`](crate::document) module always takes a new ID.
-    ///
-    /// Always pass a new ID if the replica sends deltas through a
-    /// [`DeltaBuffer`](crate::delta::DeltaBuffer). A new buffer starts its sequence numbers at 1, so under
-    /// the old ID peers would drop its packets as duplicates.
+    /// `id` must never have been used to write to this object. The state may be older than the last
+    /// write under an earlier ID, and the next write would then reuse a dot. `Document::open` in the
+    /// [`document`](crate::document) module takes a new ID for you.
     ///
     /// If the replica has ever called [`report`](Self::report) or [`purge`](Self::purge), use
     /// [`restore_with_frontier`](Self::restore_with_frontier) instead.
     ///
     /// # Errors
-    /// [`CounterOverflow`] if `state` has a dot of `id` with a counter above 2^63. No real writer
-    /// generates that many dots, so the state contains forged or corrupt data. Use a replica ID
-    /// that does not occur in the state.
-    pub fn restore(
-        object: ObjectId,
-        id: ReplicaId,
-        state: Causal<S>,
-    ) -> Result<Self, CounterOverflow> {
+    /// Fails if `state` has a dot of `id`.
+    pub fn restore(object: ObjectId, id: ReplicaId, state: Causal<S>) -> Result<Self, IdInUse> {
         Self::restore_with_frontier(object, id, state, Frontier::default())
     }
 
-    /// Restores a replica from a persisted state and the [`frontier`](Self::frontier) that was
-    /// persisted with it.
+    /// Restores a replica like [`restore`](Self::restore), with the [`frontier`](Self::frontier)
+    /// that was persisted with its state.
     ///
     /// `state` must include every change covered by a stability [`Report`] that the replica has
-    /// sent, so persist the state before sending a report. The rules of [`restore`](Self::restore)
-    /// for choosing `id` apply.
+    /// sent, so persist the state before sending a report.
     ///
     /// # Errors
-    /// [`CounterOverflow`] if `state` has a dot of `id` with a counter above 2^63.
+    /// Fails if `state` has a dot of `id`.
     pub fn restore_with_frontier(
+        object: ObjectId,
+        id: ReplicaId,
+        state: Causal<S>,
+        frontier: Frontier,
+    ) -> Result<Self, IdInUse> {
+        if state.context().last_counter(id) > 0 {
+            return Err(IdInUse { replica: id });
+        }
+        Ok(Self {
+            state,
+            frontier,
+            ..Self::new(object, id)
+        })
+    }
+
+    /// Continues a replica under its previous replica ID, which keeps the causal context small.
+    ///
+    /// **`state` must include every dot ever generated under `id`,** so persist it before you send
+    /// any delta, and never pass a backup. Otherwise the next write reuses a dot, and the replicas
+    /// differ forever, although [`join`](Self::join) succeeds and their [`Digest`]s are equal.
+    /// [`join_checked`](Self::join_checked) with a full state detects that.
+    ///
+    /// Do not use this with a [`DeltaBuffer`](crate::delta::DeltaBuffer). A new buffer starts its
+    /// sequence numbers at 1, so peers would drop its packets as duplicates.
+    ///
+    /// # Errors
+    /// [`CounterOverflow`] if `state` has a dot of `id` with a counter above 2^63. No real writer
+    /// generates that many dots, so the state contains forged or corrupt data.
+    pub fn resume(
         object: ObjectId,
         id: ReplicaId,
         state: Causal<S>,
@@ -164,8 +190,8 @@ impl<S: DotStore> CausalReplica<S> {
     /// Use this to recover from [`IdentityReused`].
     ///
     /// # Errors
-    /// [`CounterOverflow`] if the state has a dot of `id` with a counter above 2^63.
-    pub fn into_incarnation(self, id: ReplicaId) -> Result<Self, CounterOverflow> {
+    /// Fails if the state has a dot of `id`.
+    pub fn into_incarnation(self, id: ReplicaId) -> Result<Self, IdInUse> {
         Self::restore_with_frontier(self.object, id, self.state, self.frontier)
     }
 

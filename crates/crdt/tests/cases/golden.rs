@@ -331,7 +331,13 @@ fn record(record: &mut Edit<'_, (MvCell<String>, AddWinsSet<String>)>, n: u8) {
 
 /// A replica that knows three events, one of which another has made obsolete.
 fn reporter() -> CausalReplica<DotSet> {
-    CausalReplica::restore(ObjectId(7), ReplicaId(9), object(dot_set)).expect("few events")
+    CausalReplica::resume(
+        ObjectId(7),
+        ReplicaId(9),
+        object(dot_set),
+        crdt::causal::Frontier::default(),
+    )
+    .expect("few events")
 }
 
 fn stability() -> Stability {

@@ -149,11 +149,18 @@ fn a_state_that_leaves_no_event_to_mint_is_not_restored() {
         (1_u64 << 63) + 1
     );
     let state: Causal<DotSet> = serde_json::from_str(&state).expect("it is valid");
-    let restore = |id| CausalReplica::restore(ObjectId(1), id, state.clone());
+    let restore = |id| {
+        CausalReplica::resume(
+            ObjectId(1),
+            id,
+            state.clone(),
+            crdt::causal::Frontier::default(),
+        )
+    };
     assert_eq!(restore(A).err(), Some(CounterOverflow { replica: A }));
     let other = restore(B).expect("nothing is known of it");
     let refused = other.into_incarnation(A).err();
-    assert_eq!(refused, Some(CounterOverflow { replica: A }));
+    assert_eq!(refused, Some(crdt::causal::IdInUse { replica: A }));
 }
 
 /// An event that is known for one key only is minted all the same.
@@ -459,4 +466,19 @@ fn a_handle_of_an_object_looks_closer_too() {
     }
     let refused = CausalReplica::<Registers>::new(ObjectId(1), A).join_checked(held.state());
     assert_eq!(refused, Err(JoinError::IdentityReused(reused(0, 1))));
+}
+
+#[test]
+fn backup_is_restored_only_under_a_new_id() -> Result<(), Box<dyn std::error::Error>> {
+    let mut original = CausalReplica::<crdt::AddWinsSet<u8>>::new(ObjectId(1), A);
+    let _delta = original.change(|set| set.add(1));
+    let backup = original.state().clone();
+    let _delta = original.change(|set| set.add(2));
+
+    let refused = CausalReplica::restore(ObjectId(1), A, backup.clone()).err();
+    assert_eq!(refused, Some(crdt::causal::IdInUse { replica: A }));
+    let mut restored = CausalReplica::restore(ObjectId(1), B, backup)?;
+    original.join(&restored.change(|set| set.add(3)))?;
+    assert_eq!(original.len(), 3);
+    Ok(())
 }

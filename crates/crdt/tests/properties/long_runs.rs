@@ -257,7 +257,13 @@ fn the_adds_of_one_element_do_not_go_through_each_other() {
     let known: CausalContext = [run(1, VERY_MANY.into())].into_iter().collect();
     let state: Causal<AddWinsSet<u8>> =
         decoded(&([(WRITER, [(0_u64, adds)].as_slice())].as_slice(), known)).expect("a state");
-    let mut replica = CausalReplica::restore(ObjectId(1), WRITER, state).expect("few events");
+    let mut replica = CausalReplica::resume(
+        ObjectId(1),
+        WRITER,
+        state,
+        crdt::causal::Frontier::default(),
+    )
+    .expect("few events");
     assert_eq!((replica.len(), replica.iter().count()), (1, 1));
     let _delta = replica.change(|set| set.add(7));
     assert_eq!((replica.len(), replica.dots().count()), (1, 1));

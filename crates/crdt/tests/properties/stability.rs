@@ -37,7 +37,7 @@ fn change(map: &mut Edit<'_, Flags>, op: Op) {
 fn copy(replica: &Replica) -> Replica {
     let state = replica.state().clone();
     let frontier = replica.frontier().clone();
-    Replica::restore_with_frontier(OBJECT, replica.id(), state, frontier).expect("few events")
+    Replica::resume(OBJECT, replica.id(), state, frontier).expect("few events")
 }
 
 fn shows(state: &Causal<Flags>) -> bool {
@@ -356,8 +356,7 @@ fn a_peer_that_lacks_what_was_stable_is_told_to_start_again() -> Result<(), Iden
     );
     let state = a.state().clone();
     let frontier = a.frontier().clone();
-    let a =
-        CausalReplica::restore_with_frontier(OBJECT, a.id(), state, frontier).expect("few events");
+    let a = CausalReplica::resume(OBJECT, a.id(), state, frontier).expect("few events");
     assert!(a.answer(&newcomer.state().digest()).is_err(), "remembered");
     let answer = a.answer(&b.state().digest()).expect("a member");
     assert!(later.context().event_count() == 1 && answer.contains(&2));
@@ -399,14 +398,24 @@ fn the_state_of_a_peer_behind_the_frontier_is_refused() -> Result<(), JoinError>
     assert_eq!(a.join_state(b.state()), Ok(true));
     assert_eq!(a.join_state(b.state()), Ok(false));
     assert!(more.contains(&2) && a.contains(&2));
-    let mut again =
-        CausalReplica::<Set>::restore(OBJECT, ReplicaId(4), b.state().clone()).expect("few events");
+    let mut again = CausalReplica::<Set>::resume(
+        OBJECT,
+        ReplicaId(4),
+        b.state().clone(),
+        crdt::causal::Frontier::default(),
+    )
+    .expect("few events");
     let _delta = again.change(|set| set.add(3));
     assert_eq!(a.join_state(again.state()), Ok(true));
     assert!(a.contains(&3) && !a.contains(&1));
     // Other errors come first.
-    let twin =
-        CausalReplica::<Set>::restore(OBJECT, ReplicaId(1), b.state().clone()).expect("few events");
+    let twin = CausalReplica::<Set>::resume(
+        OBJECT,
+        ReplicaId(1),
+        b.state().clone(),
+        crdt::causal::Frontier::default(),
+    )
+    .expect("few events");
     let mut late = CausalReplica::<Set>::new(OBJECT, ReplicaId(1));
     let minted_twice = late.change(|set| set.extend([5, 6, 7, 8, 9]));
     assert!(a.join_state(twin.state()).is_ok());

@@ -143,7 +143,12 @@ where
         self.modify(key, true, |read| {
             read.update_as(is_removal, |value: &mut Causal<S>, id| {
                 // The replica lives for one change and never syncs, so its object ID is irrelevant.
-                let replica = CausalReplica::restore(ObjectId(0), id, std::mem::take(value));
+                let replica = CausalReplica::resume(
+                    ObjectId(0),
+                    id,
+                    std::mem::take(value),
+                    crdt::causal::Frontier::default(),
+                );
                 let mut replica = replica.map_err(|error| Error::Decode(error.to_string()))?;
                 let mut result = None;
                 let _delta = replica.change(|edit| result = Some(change(edit)));

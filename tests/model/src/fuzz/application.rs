@@ -99,7 +99,12 @@ fn check_reading<T: Crdt>(store: &T, read: fn(&T) -> String) {
 
 /// Checks that edits of `state` equal their deltas, and that the result survives encoding.
 fn edit<T: Generate + Serialize + DeserializeOwned>(state: Causal<T>, read: fn(&T) -> String) {
-    let Ok(mut replica) = CausalReplica::restore(ObjectId(1), ReplicaId(u64::MAX), state) else {
+    let Ok(mut replica) = CausalReplica::resume(
+        ObjectId(1),
+        ReplicaId(u64::MAX),
+        state,
+        crdt::causal::Frontier::default(),
+    ) else {
         return;
     };
     let mut choices = Choices::new(replica.state().context().event_count());

@@ -149,7 +149,13 @@ impl<T: DocumentType + Send> Contents<T> {
     }
 
     fn new_draft(&self, writer: ReplicaId) -> Result<CausalReplica<T>, SyncError> {
-        CausalReplica::restore(self.id, writer, self.state.clone()).map_err(SyncError::incompatible)
+        CausalReplica::resume(
+            self.id,
+            writer,
+            self.state.clone(),
+            crate::causal::Frontier::default(),
+        )
+        .map_err(SyncError::incompatible)
     }
 
     /// Joins `news`, unless it takes the document beyond a size limit or beyond `memory`.

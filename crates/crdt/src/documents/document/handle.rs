@@ -181,7 +181,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if state.context().last_counter(replica) > 0 {
             return Err(reused);
         }
-        let restored = CausalReplica::restore(document, replica, state);
+        let restored =
+            CausalReplica::resume(document, replica, state, crate::causal::Frontier::default());
         let opened = Self::from_replica(restored.map_err(|_| reused)?);
         Ok(Self {
             memory_limit,

@@ -212,7 +212,12 @@ impl Numbers {
         let object = ObjectId(self.n);
         let n = self.n;
         let set = self.set();
-        let replica = CausalReplica::restore(object, self.writers[0], set.clone());
+        let replica = CausalReplica::resume(
+            object,
+            self.writers[0],
+            set.clone(),
+            crdt::causal::Frontier::default(),
+        );
         let mut replica = replica.expect("the counters are below 2^63");
         let mut stability = Stability::new(object, self.writers);
         stability.report(&replica.report());

@@ -133,7 +133,12 @@ impl Search {
         let Some(more_stable) = more_stable else {
             return Ok(());
         };
-        let replica = CausalReplica::restore(ObjectId(1), ReplicaId(writer), state.clone());
+        let replica = CausalReplica::resume(
+            ObjectId(1),
+            ReplicaId(writer),
+            state.clone(),
+            crdt::causal::Frontier::default(),
+        );
         let mut replica = replica.expect("the counters are small");
         let delta = replica.change(|counter| match kind {
             Kind::Add if position < self.plain => Count::add(counter, 1 << position),

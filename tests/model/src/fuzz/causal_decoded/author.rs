@@ -23,7 +23,8 @@ fn writer<S>(state: &Causal<S>, not: Option<ReplicaId>) -> ReplicaId {
 
 /// A replica that goes on from `state`.
 fn restored<S: Edited>(id: ReplicaId, state: &Causal<S>) -> CausalReplica<S> {
-    let replica = CausalReplica::restore(OBJECT, id, state.clone());
+    let replica =
+        CausalReplica::resume(OBJECT, id, state.clone(), crdt::causal::Frontier::default());
     replica.expect("a writer with events left")
 }
 
@@ -121,15 +122,14 @@ impl<S: Edited> Author<S> {
         if let Err(reused) = self.replica.join(other) {
             assert!(before == *self.replica.state() && reused.counter > reused.minted);
             let id = newcomer(&before.joined(other));
+            let frontier = self.replica.frontier().clone();
             let fresh = CausalReplica::restore_with_frontier(
                 OBJECT,
-                self.replica.id(),
+                id,
                 self.replica.state().clone(),
-                self.replica.frontier().clone(),
+                frontier,
             );
-            self.replica = fresh
-                .and_then(|fresh| fresh.into_incarnation(id))
-                .expect("a writer with events left");
+            self.replica = fresh.expect("a new identity");
             let news = self.replica.join_news(other).expect("another identity");
             assert!(news <= *other, "{news:?} {other:?}");
         }

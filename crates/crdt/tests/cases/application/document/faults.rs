@@ -33,7 +33,8 @@ fn l3_delta_buffer_delivers_after_a_restart_under_the_same_id() {
     let mut b = Replica::new(ID, B);
     let mut at_b = DeltaBuffer::new(b.state(), 10);
     for run in [&["1", "2", "3"][..], &["4", "5"]] {
-        a = Replica::restore(ID, A, a.state().clone()).expect("few dots");
+        a = Replica::resume(ID, A, a.state().clone(), crdt::causal::Frontier::default())
+            .expect("few dots");
         let mut at_a = DeltaBuffer::new(a.state(), 10);
         for element in run {
             at_a.push(a.change(|set| set.add(element.to_string())));
@@ -63,7 +64,8 @@ fn l4_comparing_low_level_replicas_reveals_a_reused_id() {
     let mut b = Replica::new(ID, B);
     let backup = a.state().clone();
     assert_eq!(b.join(&a.change(|set| set.add("old".into()))), Ok(true));
-    let mut a = Replica::restore(ID, A, backup).expect("few dots");
+    let mut a =
+        Replica::resume(ID, A, backup, crdt::causal::Frontier::default()).expect("few dots");
     let _delta = a.change(|set| set.add("new".into()));
     assert_ne!(a.state(), b.state());
     assert_eq!(a.state().partial_cmp(b.state()), None);

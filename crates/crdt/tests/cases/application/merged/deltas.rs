@@ -87,7 +87,13 @@ fn increment_after_many_sessions_sends_one_count() {
     let sessions = sample(200, 1_000);
     let mut sent = 0;
     for session in 0..sessions {
-        let mut writer = CausalReplica::restore(ObjectId(1), ReplicaId(session), state).unwrap();
+        let mut writer = CausalReplica::resume(
+            ObjectId(1),
+            ReplicaId(session),
+            state,
+            crdt::causal::Frontier::default(),
+        )
+        .unwrap();
         let increment = |count: &mut PnCounter, actor| count.increment(actor, 1).unwrap();
         sent += bytes(&writer.change(|field| field.update_delta_as(increment).unwrap()));
         state = writer.state().clone();

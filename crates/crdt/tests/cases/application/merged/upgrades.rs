@@ -32,7 +32,13 @@ elements! {
 fn opened_as<Old: Merge, New: Merge>(value: &New) -> crdt::CausalReplica<Merged<Old>> {
     let mut new = crdt::CausalReplica::<Merged<New>>::new(ObjectId(1), crdt::ReplicaId(1));
     let delta = new.change(|field| field.update(|new| new.merge(value)).unwrap());
-    crdt::CausalReplica::restore(ObjectId(1), crdt::ReplicaId(2), recoded(&delta)).unwrap()
+    crdt::CausalReplica::resume(
+        ObjectId(1),
+        crdt::ReplicaId(2),
+        recoded(&delta),
+        crdt::causal::Frontier::default(),
+    )
+    .unwrap()
 }
 
 fn recoded<To: DeserializeOwned>(from: &impl Serialize) -> To {

@@ -73,7 +73,13 @@ fn check(text: &Text, plain: &Text) {
 fn replica_after(id: u64, counter: u64) -> CausalReplica<Text> {
     let context = CausalContext::from_iter([Dot::new(ReplicaId(id), counter)]);
     let state = serde_json::from_value(json!({"store": Text::default(), "context": context}));
-    CausalReplica::restore(ObjectId(1), ReplicaId(id), state.unwrap()).unwrap()
+    CausalReplica::resume(
+        ObjectId(1),
+        ReplicaId(id),
+        state.unwrap(),
+        crdt::causal::Frontier::default(),
+    )
+    .unwrap()
 }
 
 #[test]
