@@ -144,6 +144,8 @@ pub struct Host {
     stop_turn: tokio::sync::Mutex<()>,
     /// Whether the node has stopped, even if its actor still hangs.
     has_stopped: AtomicBool,
+    /// Whether the node has stopped because it has created a second cluster.
+    pub(crate) is_second_cluster: AtomicBool,
     invalid_messages: AtomicU64,
 }
 
@@ -176,6 +178,7 @@ impl Host {
             stopping: CancellationToken::new(),
             stop_turn: tokio::sync::Mutex::default(),
             has_stopped: AtomicBool::new(false),
+            is_second_cluster: AtomicBool::new(false),
             invalid_messages: AtomicU64::new(0),
         })
     }

@@ -2,6 +2,7 @@
 
 use replica::NodeId;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 use tokio::time;
@@ -117,6 +118,7 @@ impl Host {
                 "stopping: this node has created a second cluster, and a node of the first lists it \
                  as a member; move this node's data aside, and let it join that node"
             );
+            self.is_second_cluster.store(true, Relaxed);
             control.send(Signal::Stop);
             // `stop` waits for the lock, so the record is durable before the process ends.
             std::thread::spawn(move || {

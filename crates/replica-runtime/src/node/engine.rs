@@ -2,6 +2,7 @@
 
 use crdt::clock::SharedHybridClock;
 use replica::{Command, Config, Level, NodeId, Outcome, Policy, Request, RequestError};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -54,6 +55,7 @@ impl<P: Policy> Engine<P> {
             return Err(Error::Failed(cause.clone()));
         }
         match (self.host.state(), self.service.mailbox()) {
+            _ if self.host.is_second_cluster.load(Relaxed) => Err(Error::SecondCluster),
             (NodeState::Stopped, _) => Err(Error::Stopped),
             (NodeState::Starting, _) | (_, None) => Err(self.why_not_joined()),
             (_, Some(mailbox)) if self.service.mismatches.is_empty() => Ok(mailbox),

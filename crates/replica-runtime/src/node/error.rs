@@ -42,6 +42,12 @@ pub enum Error {
         /// The difference.
         cause: Mismatch,
     },
+    /// The node has started without its data and founded a cluster, but its first cluster still exists.
+    #[error(
+        "this node has created a second cluster, and a node of the first lists it as a member; \
+         move its data aside, and start it with `Builder::join`"
+    )]
+    SecondCluster,
     /// The node could not load its store after it joined the cluster, or the store has failed since.
     #[error("the node has failed and must be restarted: {0}")]
     Failed(String),

@@ -147,6 +147,30 @@ async fn wiped_founder_stops_its_second_cluster_when_a_node_with_data_starts() -
 }
 
 #[tokio::test]
+async fn wiped_founder_stops_when_the_members_of_its_grown_cluster_return() -> TestResult {
+    let root = tempfile::tempdir()?;
+    let mut cluster = Cluster::<Text>::start_with(1, on_disk(root.path())).await;
+    let [second, third] = [cluster.join().await, cluster.join().await];
+    cluster.change(Change::new().add(second).add(third)).await?;
+    cluster.node(1).put("k", &text("v")).await?;
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    std::fs::remove_dir_all(root.path().join("1"))?;
+    cluster.restart(1).await;
+    cluster.node(1).ready().await?;
+    for id in 2..=3 {
+        cluster.restart(id).await;
+    }
+    until(async || cluster.node(1).status().state == NodeState::Stopped).await;
+    let error = cluster.node(1).get("k").await.expect_err("it has no data");
+    assert!(error.to_string().contains("second cluster"), "{error}");
+    cluster.node(2).ready().await?;
+    assert_eq!(cluster.node(2).get("k").await?, Some(text("v")));
+    Ok(())
+}
+
+#[tokio::test]
 async fn sole_node_keeps_serving_when_a_node_of_an_unrelated_cluster_dials_it() -> TestResult {
     let root = tempfile::tempdir()?;
     let other = Cluster::<Text>::start_with(2, on_disk(root.path())).await;
