@@ -217,7 +217,7 @@ impl InProcessCluster {
             limits: Limits::default(),
             port: 0,
             data_dir: self.data_dir(node),
-            snapshot_dir: None,
+            snapshot_dir: Some(std::env::temp_dir()),
             liveness: None,
             store: StoreSettings {
                 policy: SyncPolicy::Always,
