@@ -326,5 +326,8 @@ function checkOptions(options: unknown): void {
   const isToken = typeof token === "string" || typeof token === "function";
   checkArgument(isToken, "`token` must be a string or a function");
   const isName = storage === null || (typeof storage === "string" && storage !== "");
-  checkArgument(isName, "`storage` must be a name, such as the user's ID, or null to keep no edits");
+  checkArgument(
+    isName,
+    "`storage` must be a name, such as the user's ID, or null to keep no edits",
+  );
 }

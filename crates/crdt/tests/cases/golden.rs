@@ -335,7 +335,7 @@ fn reporter() -> CausalReplica<DotSet> {
         ObjectId(7),
         ReplicaId(9),
         object(dot_set),
-        crdt::causal::Frontier::default(),
+        Frontier::default(),
     )
     .expect("few events")
 }

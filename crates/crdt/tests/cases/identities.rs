@@ -470,7 +470,7 @@ fn a_handle_of_an_object_looks_closer_too() {
 
 #[test]
 fn backup_is_restored_only_under_a_new_id() -> Result<(), Box<dyn std::error::Error>> {
-    let mut original = CausalReplica::<crdt::AddWinsSet<u8>>::new(ObjectId(1), A);
+    let mut original = CausalReplica::<AddWinsSet<u8>>::new(ObjectId(1), A);
     let _delta = original.change(|set| set.add(1));
     let backup = original.state().clone();
     let _delta = original.change(|set| set.add(2));

@@ -216,7 +216,7 @@ impl Numbers {
             object,
             self.writers[0],
             set.clone(),
-            crdt::causal::Frontier::default(),
+            causal::Frontier::default(),
         );
         let mut replica = replica.expect("the counters are below 2^63");
         let mut stability = Stability::new(object, self.writers);
