@@ -6,8 +6,8 @@ use crate::api::NodeId;
 /// The longest pause between two attempts of a node that is alone.
 const LONGEST_PAUSE_MS: u64 = 1_000;
 
-/// How much longer the pause of the member with the lowest ID is. A seed that has restarted thus hears of the cluster
-/// before it takes itself for a new one.
+/// How much longer the pause of the member is that has the lowest ID and is not suspected. A seed
+/// that has restarted thus hears of the cluster before it takes itself for a new one.
 const REMINDER_MS: u64 = 1_000;
 
 /// Any other member asks every so many seconds, or as many as there are members. Its seeds then get
@@ -57,7 +57,8 @@ impl Members {
     pub fn take_seed_requests(&mut self) -> Vec<SeedRequest> {
         let is_alone = self.is_alone();
         let addresses = if is_alone { FIRST_ADDRESSES } else { 1 };
-        let is_first = (self.list.members().next()).is_some_and(|(id, _)| id == self.own);
+        let first = self.list.members().find(|(id, _)| self.list.is_alive(*id));
+        let is_first = first.is_some_and(|(id, _)| id == self.own);
         let is_due = |(alone_ms, any_ms): &mut (u64, u64)| {
             self.now_ms >= *any_ms
                 || is_alone && self.now_ms >= *alone_ms

@@ -278,6 +278,20 @@ fn some_member_asks_each_seed_before_that_could_found_a_cluster() {
 }
 
 #[test]
+fn next_member_asks_the_seeds_soon_after_the_first_has_crashed() {
+    let [mut first, mut second, mut third] = [1, 2, 3].map(node);
+    connect(&mut first, &mut second);
+    connect(&mut second, &mut third);
+    second.set_seeds(5);
+    for request in second.take_seed_requests() {
+        second.handle_seed_end(request.seed);
+    }
+    second.handle_closed(first.own());
+    run_for(&mut second, 3_500);
+    assert_eq!(second.take_seed_requests().len(), 5);
+}
+
+#[test]
 fn node_founds_no_cluster_while_another_seed_replies_or_if_it_is_no_seed_itself() {
     for is_own_seed in [false, true] {
         let mut new = node(1);
