@@ -41,10 +41,9 @@ impl Members {
         self.record.has_synced
     }
 
-    /// Returns whether the seeds may still lead this node to a cluster that it has not met.
-    pub fn expects_peers(&self) -> bool {
-        let is_only_seed = self.syncing.is_own_seed && self.contacts.is_empty();
-        !(self.has_synced() || is_only_seed && self.has_asked_all_seeds())
+    /// Returns whether all seeds have been asked, and have named this node and no other.
+    pub fn is_only_seed(&self) -> bool {
+        self.syncing.is_own_seed && self.contacts.is_empty() && self.has_asked_all_seeds()
     }
 
     /// Asks the next peer for its events, and publishes that the node has synced once it has.

@@ -149,17 +149,18 @@ impl Running {
         may_find_one && search.is_some_and(|(_, until)| Instant::now() < until)
     }
 
-    /// Returns whether this is a gossip node whose seeds may still lead it to a cluster.
+    /// Returns whether this is a gossip node that may still meet a cluster.
     fn is_joining(&self) -> bool {
-        self.is_gossip && !self.notices.standing.borrow().has_found_cluster
+        self.is_gossip && !self.notices.standing.borrow().has_synced
     }
 
     /// Records the result of the shutdown, unless it has one.
     fn note(&self, departure: Departure) {
         let node = self.host.node();
+        let expects_peer = self.is_joining() && !self.notices.standing.borrow().is_only_seed;
         self.outcome.get_or_init(|| {
             let error = match departure {
-                _ if !self.host.has_had_peer() && !self.is_joining() => return Ok(()),
+                _ if !self.host.has_had_peer() && !expects_peer => return Ok(()),
                 Departure::Done => return Ok(()),
                 Departure::NobodyStays if self.is_durable => return Ok(()),
                 Departure::NobodyStays => ShutdownError::NobodyStays(node),

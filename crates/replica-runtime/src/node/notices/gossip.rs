@@ -48,8 +48,8 @@ pub(in crate::node) struct Standing {
     /// The linked peers that the configuration does not list.
     pub(in crate::node) learned_peers: Vec<NodeId>,
     pub(in crate::node) has_synced: bool,
-    /// Whether the node has synced, or has found that it is the only seed that runs.
-    pub(in crate::node) has_found_cluster: bool,
+    /// Whether every seed has replied, and is this node.
+    pub(in crate::node) is_only_seed: bool,
     /// Why the node cannot replicate with its latest seed, while it has no other peer.
     pub(in crate::node) mismatch: Option<(NodeId, Mismatch)>,
     /// A seed that refuses the node, and its reason, while the node has no peer.
@@ -307,7 +307,8 @@ impl Gossip {
                 .filter(|it| !host.peers().contains(it))
                 .collect(),
             has_synced: self.members.has_synced(),
-            has_found_cluster: !self.members.expects_peers(),
+            is_only_seed: self.members.is_only_seed()
+                && !self.seeds.as_ref().is_some_and(Asking::has_trouble),
             mismatch: seed.and_then(|seed| Some((seed, self.local.mismatch(seed)?))),
         };
         if *self.standing.borrow() != standing {

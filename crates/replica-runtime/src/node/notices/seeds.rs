@@ -47,6 +47,10 @@ impl Asking {
         });
     }
 
+    pub(super) fn has_trouble(&self) -> bool {
+        self.troubles.iter().any(Option::is_some)
+    }
+
     /// Logs a new kind of failure. A seed that is gone matters only to a node that is alone.
     pub(super) fn log(&mut self, index: usize, trouble: Option<SeedError>, is_alone: bool) {
         let kind = |error: &Option<SeedError>| error.as_ref().map(std::mem::discriminant);
