@@ -189,7 +189,8 @@ export class Client {
 
   /**
    * Closes the client and deletes its storage. Other tabs close too. Without `discardEdits`, it
-   * changes nothing and rejects if the cluster lacks some edits, or if the client is closed.
+   * changes nothing and rejects if the cluster lacks some edits, or if the client is closed. It
+   * cannot see the edits that another tab has not saved yet.
    */
   async erase({ discardEdits = false }: { discardEdits?: boolean } = {}): Promise<void> {
     const names = discardEdits ? [] : await this.unconfirmed();

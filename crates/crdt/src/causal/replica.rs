@@ -119,9 +119,9 @@ impl<S: DotStore> CausalReplica<S> {
 
     /// Restores a replica from a persisted state, under a new replica ID.
     ///
-    /// `id` must never have been used to write to this object. The state may be older than the last
-    /// write under an earlier ID, and the next write would then reuse a dot. `Document::open` in the
-    /// [`document`](crate::document) module takes a new ID for you.
+    /// No replica of this object may have had `id` before, so draw it at random. A state from before
+    /// an ID's first write does not show that it was used, and the next write would reuse a dot.
+    /// `Document::open` in the [`document`](crate::document) module takes a new ID for you.
     ///
     /// If the replica has ever called [`report`](Self::report) or [`purge`](Self::purge), use
     /// [`restore_with_frontier`](Self::restore_with_frontier) instead.

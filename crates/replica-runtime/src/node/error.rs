@@ -119,7 +119,7 @@ pub enum Error {
     NoLink {
         /// The ID of the seed.
         seed: NodeId,
-        /// The addresses, and the error of the connection.
+        /// The addresses, and any error of the connection.
         cause: String,
     },
     /// The operating system refused the thread that [`Call::wait`](super::Call::wait) needs.

@@ -102,11 +102,11 @@ where
         })
     }
 
-    /// Joins `other`, and returns the entries that have changed, to store as rows or to forward.
+    /// Joins `other`, and returns the entries that have changed, to store as rows.
     ///
     /// If `other` has [purged](Self::purged_up_to) the removal of a key that had a value here, the
     /// result has a tombstone for that key just above the purge. That tombstone wins over no write
-    /// that the purge allows. [`Difference::join_news`] returns the same without those tombstones.
+    /// that the purge allows. To forward the news, use [`Difference::join_news`], which adds none.
     #[must_use = "the news are what is worth storing"]
     pub fn join_news(&mut self, other: &Self) -> Self {
         let mut news = other.difference(self);
