@@ -125,8 +125,8 @@ impl Change {
     /// Sets the number of replicas of each partition. If the number changes, the quorums that this
     /// change does not set become [majority quorums](super::Quorums::majority).
     ///
-    /// Without this call, a number that equals that of the nodes rises with them, up to three. Any
-    /// other number stays.
+    /// Without this call, a number that equals that of the nodes rises with them, up to three,
+    /// unless the change sets a quorum. Any other number stays.
     pub const fn replication_factor(mut self, replicas: u32) -> Self {
         self.replication_factor = Some(replicas);
         self

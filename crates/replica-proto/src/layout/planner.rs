@@ -137,9 +137,10 @@ impl Layout {
 
     /// Returns the quorums of a change that leaves `nodes` members.
     fn quorums_after(&self, change: &Change, nodes: usize) -> Result<Quorums, PlanError> {
-        // Only the number of nodes has kept such a factor low.
+        // Only the number of nodes has kept such a factor low. Stated quorums are meant for it.
+        let has_quorum = change.write_quorum.or(change.read_quorum).is_some();
         let before = self.quorums.replication_factor;
-        let follows_nodes = before as usize == self.staying().count();
+        let follows_nodes = !has_quorum && before as usize == self.staying().count();
         let raised = follows_nodes.then(|| before.max(nodes.min(3) as u32));
         let mut quorums = match change.replication_factor.or(raised) {
             Some(factor) if factor != self.quorums.replication_factor => Quorums::majority(factor),

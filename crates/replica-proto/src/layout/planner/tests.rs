@@ -153,6 +153,8 @@ fn factor_that_equals_the_number_of_nodes_rises_with_them_up_to_three() {
         assert_eq!(quorums.replication_factor, expected, "{nodes} to {grown}");
         assert!(2 * quorums.write > expected);
     }
+    let stated = after(&first(1, 1, 8), Change::new().add(2).write_quorum(1));
+    assert_eq!(stated.quorums().replication_factor, 1);
 }
 
 #[test]
