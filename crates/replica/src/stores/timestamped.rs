@@ -48,7 +48,7 @@ pub enum ReadMode {
 /// assert_eq!(store.node(5).get("k")?.as_deref(), Some("new"), "a tie does not delete");
 /// assert!(store.node(4).delete("k", 21));
 /// assert_eq!(store.node(5).get("k")?, None);
-/// # Ok::<(), replica::ClusterError>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone)]
 pub struct TimestampedStore {

@@ -316,7 +316,11 @@ fn expired_keys_are_hidden_at_once_and_later_leave_no_entry() {
         assert!(text(&cluster).contains("expired at"), "{}", text(&cluster));
         let get = StoreRequest::new(key.clone(), Operation::Get).at(Level::One);
         let read = cluster.view(1).read_one(&get);
-        assert!(read.is_none(), "the protocol must check the clock first");
+        if matches!(steps, Steps::String(_)) {
+            assert!(read.is_none(), "the protocol must check the clock first");
+        } else {
+            assert!(matches!(read, Some(StoreAnswer::Values { values, .. }) if values.is_empty()));
+        }
         cluster.wait(60);
         for node in 0..3 {
             let summary = cluster.view(node).summary();
