@@ -34,7 +34,7 @@ pub fn measure(link: &Link, case: Case) -> Fallible<Outcome> {
         until_complete(node, case)?;
     }
     let lost = nodes.pop().expect("the store has nodes");
-    runtime.block_on(lost.shutdown());
+    runtime.block_on(lost.shutdown())?;
     drop(lost);
     std::fs::remove_dir_all(data(NODES))?;
 
@@ -51,7 +51,7 @@ pub fn measure(link: &Link, case: Case) -> Fallible<Outcome> {
     let restarted = restarted.expect("the node has caught up");
     let status = restarted.status();
     for node in nodes.iter().chain([&restarted]) {
-        runtime.block_on(node.shutdown());
+        let _may_be_the_last = runtime.block_on(node.shutdown());
     }
     Ok(Outcome {
         fetched_new_bytes: status.fetched_new_bytes,
