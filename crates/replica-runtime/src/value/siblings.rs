@@ -65,7 +65,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<Siblings<T>> {
     /// The call fails with [`Error::Decode`] if a replaced value has a field that `T` lacks, unless the
     /// node [drops unknown fields](crate::Builder::drop_unknown_fields).
     pub fn replace<'a>(&self, read: &Versions<T>, value: &T) -> Call<'a, ()> {
-        let (key, seen) = (read.key.clone(), read.seen.clone());
+        let key = read.key.clone();
+        let seen = read.seen.clone();
         let value = encode_checked(value).map(|(bytes, _)| bytes);
         Call::new(&self.engine, true, |mut call| async move {
             let write = SiblingWrite::Put(value?);
