@@ -119,8 +119,8 @@ impl<S: DotStore> CausalReplica<S> {
 
     /// Restores a replica from a persisted state, under a new replica ID.
     ///
-    /// No replica of this object may have had `id` before, so draw it at random. A state from before
-    /// an ID's first write does not show that it was used, and the next write would reuse a dot.
+    /// `id` must be new for this object, so draw it at random. This call cannot detect a used ID if
+    /// `state` is older than that ID's first write, and the next write would then reuse a dot.
     /// `Document::open` in the [`document`](crate::document) module takes a new ID for you.
     ///
     /// If the replica has ever called [`report`](Self::report) or [`purge`](Self::purge), use

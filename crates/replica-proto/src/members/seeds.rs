@@ -6,8 +6,8 @@ use crate::api::NodeId;
 /// The longest pause between two attempts of a node that is alone.
 const LONGEST_PAUSE_MS: u64 = 1_000;
 
-/// How much longer the pause of the member is that has the lowest ID and is not suspected. A seed
-/// that has restarted thus hears of the cluster before it takes itself for a new one.
+/// The unsuspected member with the lowest ID pauses only this much longer than a node that is alone.
+/// A seed that has restarted thus hears of the cluster before it takes itself for a new one.
 const REMINDER_MS: u64 = 1_000;
 
 /// Any other member asks every so many seconds, or as many as there are members. Its seeds then get

@@ -328,7 +328,7 @@ impl Gossip {
     }
 }
 
-/// Says which direction of the link between this node and `seed` fails, and at which address.
+/// Names the addresses that a link between this node and `seed` needs, and any connection error.
 fn describe_obstacle(host: &Host, own: NodeId, seed: NodeId) -> String {
     let at = |node| (host.address_of(node)).map_or_else(String::new, |it| format!(" at {it}"));
     let trouble = host.trouble(seed);

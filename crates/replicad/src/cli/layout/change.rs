@@ -34,7 +34,7 @@ pub(super) struct ChangeArgs {
     #[arg(long, value_name = "ID=WEIGHT", value_parser = weight)]
     weight: Vec<(NodeId, u32)>,
     /// Set the number of replicas of each key. Without this flag, a number that equals that of the
-    /// nodes rises with them, up to three.
+    /// nodes rises with them, up to three, unless a quorum is given.
     #[arg(long, value_name = "K")]
     replication_factor: Option<u32>,
     /// Set the number of replicas that must store a write at level QUORUM.
