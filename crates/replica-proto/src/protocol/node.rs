@@ -277,6 +277,13 @@ impl<P: Policy> Node<P> {
         let first = outputs.len();
         let mut produced = std::mem::take(&mut self.produced);
         self.take_full_outputs(&mut produced);
+        if !self.forwards.pins.is_empty() {
+            for output in &produced {
+                if let NodeOutput::Reply { request, .. } = output {
+                    self.forwards.pins.remove(request);
+                }
+            }
+        }
         if self.leaver.is_some() {
             produced.retain(|it| !departure::is_confirmation(it));
         }

@@ -69,6 +69,14 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Returns whether the node starts a new cluster.
+    ///
+    /// Only for `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    pub const fn is_bootstrap(&self) -> bool {
+        matches!(self.origin, Origin::Bootstrap)
+    }
+
     /// Sets whether the stored data is the original, a copy, or either.
     pub(crate) const fn starting(mut self, from_store: Start) -> Self {
         self.from_store = from_store;

@@ -29,6 +29,8 @@ pub(super) struct Forwards<P: Policy> {
     /// The forwarding epoch that each replica has reported.
     epochs: BTreeMap<NodeId, u64>,
     pub(super) avoided: Avoided,
+    /// The client requests that only one replica may execute, until their replies.
+    pub(super) pins: BTreeMap<RequestId, NodeId>,
     /// The nodes that are shutting down and have not been sent a farewell yet.
     farewells: BTreeSet<NodeId>,
     /// The moving average of the bytes in a reply to a read.
@@ -65,6 +67,7 @@ impl<P: Policy> Forwards<P> {
             boot_id: random.rotate_left(32) ^ 0x5851_f42d_4c95_7f2d,
             epochs: BTreeMap::new(),
             avoided: Avoided::default(),
+            pins: BTreeMap::new(),
             farewells: BTreeSet::new(),
             reply_bytes: 0,
             sent_again: 0,
@@ -107,7 +110,7 @@ impl<P: Policy> Forwards<P> {
     pub(super) fn follow(&mut self, own: NodeId, layout: &Layout) {
         for pending in self.pending.values_mut() {
             let mut owners = layout.owners(pending.partition);
-            if owners != pending.owners {
+            if owners != pending.owners && !self.pins.contains_key(&pending.request) {
                 let asked = pending.owners[pending.asked];
                 owners.retain(|owner| *owner != own && *owner != asked);
                 owners.insert(0, asked);

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::flow::Size;
 use super::{Charge, Node, Origin};
 use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::protocol::{Now, Partition};
@@ -46,7 +47,7 @@ struct Waiter<P: Policy> {
 enum Route {
     Local,
     Forward(RequestId, Vec<NodeId>),
-    /// The request was forwarded to this node, which is not a replica.
+    /// The request was forwarded or pinned to a node that is not a replica.
     Refuse,
     Wait,
 }
@@ -100,6 +101,37 @@ impl<P: Policy> Waiting<P> {
 }
 
 impl<P: Policy> Node<P> {
+    /// Lets only the other node `replica` execute the request `id`, which the caller starts next.
+    /// The request fails if that replica refuses it. `None` undoes this for a request that did not
+    /// start.
+    ///
+    /// Only for `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn pin(&mut self, id: RequestId, replica: Option<NodeId>) {
+        match replica {
+            Some(replica) => self.forwards.pins.insert(id, replica),
+            None => self.forwards.pins.remove(&id),
+        };
+    }
+
+    /// Returns the one of `replicas` to which this node would forward a small request now.
+    ///
+    /// Only for `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn best_of(&self, replicas: &[NodeId]) -> Option<NodeId> {
+        let avoided = &self.forwards.avoided;
+        let at = avoided.choose(replicas, Size::of(0), &self.flow, self.now.elapsed_ms);
+        replicas.get(at).copied()
+    }
+
+    /// Returns whether `node` has not been reported as unreachable.
+    ///
+    /// Only for `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn reaches(&self, node: NodeId) -> bool {
+        !self.forwards.unreachable().contains(&node)
+    }
+
     /// Returns whether this node is delaying an unconditional write of `key`, so that a
     /// read-modify-write operation on that key can complete. Requests for other keys are not
     /// delayed, and can overtake the write.
@@ -241,7 +273,12 @@ impl<P: Policy> Node<P> {
                 self.waiting.peer_keys.contains(key) || (is_queued && !self.forwards.has_key(key))
             }
         };
+        let pin = match origin {
+            Origin::Client(id) => self.forwards.pins.get(&id),
+            Origin::Peer(_) => None,
+        };
         match (own, origin) {
+            (Some(own), _) if own.is_owner() && pin.is_some() => Route::Refuse,
             (Some(own), _) if own.is_owner() => {
                 if is_behind || own.awaits_entry() {
                     Route::Wait
@@ -254,10 +291,11 @@ impl<P: Policy> Node<P> {
             (_, Origin::Client(id)) => {
                 let mut owners = self.owners(partition);
                 owners.retain(|owner| *owner != self.config.node);
-                if owners.is_empty() {
-                    Route::Wait
-                } else {
-                    Route::Forward(id, owners)
+                match pin {
+                    Some(pin) if owners.contains(pin) => Route::Forward(id, vec![*pin]),
+                    Some(_) => Route::Refuse,
+                    None if owners.is_empty() => Route::Wait,
+                    None => Route::Forward(id, owners),
                 }
             }
         }
