@@ -135,7 +135,8 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
             {
                 *report.failures.entry(failure.message.clone()).or_default() += 1;
             }
-            let broken = check::broken_rule(round);
+            let broken = check::broken_rule(round)
+                .or_else(|| check::has_no_linearization(round).then_some(Rule::Linearizable));
             report.violations.extend(broken.map(|rule| Violation {
                 seed,
                 rule,

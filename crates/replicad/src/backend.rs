@@ -20,6 +20,7 @@ use std::time::Duration;
 use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
 use crate::limits::Limits;
+use crate::locks::Locks;
 use crate::model::store::{
     ConflictPolicy, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError, Space,
     StepRequest, StoreAnswer, StoreRequest,
@@ -56,6 +57,9 @@ pub trait Backend: Send + Sync + 'static {
     /// request of `submit` can overtake earlier steps that are still reading the key from other
     /// replicas, and a read can see the effect of steps that were submitted after it.
     fn submit_steps(&self, request: StepRequest) -> PendingSteps;
+
+    /// Returns the locks on keys.
+    fn locks(&self) -> &Locks;
 
     /// Executes a read at level `One` immediately, if the durable state of the local replica can
     /// satisfy it. After `None`, the caller must [`submit`](Self::submit) the request.

@@ -24,6 +24,7 @@
 //! | `limits` | Limits on client connections, commands and buffers |
 //! | `backpressure` | Memory budgets, and throttling of large values |
 //! | `model` | Requests and replies (`store`), conflict resolution (`policies`) and `password` checks |
+//! | `locks` | Locks on keys, which order the writes whose replies depend on a value |
 //! | `resp` | Parses and encodes the Redis protocol |
 //! | `client` | The small Redis client that the subcommands use |
 //! | `config` | Reads and validates a node's settings |
@@ -53,6 +54,7 @@ pub mod fuzzing;
 mod layout_tests;
 #[doc(hidden)]
 pub mod limits;
+mod locks;
 mod model;
 #[doc(hidden)]
 pub mod node;

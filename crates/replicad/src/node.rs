@@ -10,6 +10,7 @@ mod inbox;
 mod layouts;
 mod lines;
 mod local;
+mod locking;
 mod network;
 mod network_admin;
 mod options;

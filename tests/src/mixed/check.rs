@@ -25,6 +25,23 @@ pub enum Rule {
     /// except that a deadline change can survive a concurrent delete of a hash, and that a write
     /// of a field wins over a later increment that has not seen it.
     Merge,
+    /// Concurrent writes of any types take effect in one order that explains their replies, unless
+    /// one is a plain `SET` or has an unknown outcome.
+    Linearizable,
+}
+
+/// Returns whether a round breaks [`Rule::Linearizable`].
+pub(super) fn has_no_linearization(round: &Round) -> bool {
+    let is_plain_set = |it: &Command| matches!(it, Command::Set(_) | Command::SetPx(..));
+    let is_exempt =
+        |call: &Call| call.is_unknown() || call.commands.first().is_some_and(is_plain_set);
+    let event = |(at, call): (usize, &Call)| {
+        let mut event = Event::of(call)?;
+        event.ignore(|_| !call.is_write() && overlaps_write(round, at));
+        Some(event)
+    };
+    let events: Vec<_> = round.calls.iter().enumerate().filter_map(event).collect();
+    round.has_types && !round.calls.iter().any(is_exempt) && !has_order(&round.before, &events)
 }
 
 /// Returns the rule that a round breaks. The last call of the round is its inspection.

@@ -24,6 +24,7 @@ use crate::backend::{
 };
 use crate::backpressure::share::{Allowance, Share};
 use crate::limits::Limits;
+use crate::locks::Locks;
 use crate::model::policies::{RecordCell, Records, StorePolicy as _};
 use crate::model::store::{
     ConflictPolicy, Executed, KeyPage, Kinds, PendingAnswer, PendingSteps, RecordProbe, ScanError,
@@ -65,6 +66,7 @@ fn send((to, answer, _share, allowance): Held) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct Fake {
     limits: Limits,
+    locks: Locks,
     state: Mutex<State>,
 }
 
@@ -73,7 +75,7 @@ impl Fake {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
             limits,
-            state: Mutex::default(),
+            ..Self::default()
         }
     }
 
@@ -173,6 +175,10 @@ impl Backend for Fake {
         ));
         let stopped = StepError::from(RequestError::NodeFailedUnderWrite(NodeId(1)));
         Box::pin(async move { receiver.await.unwrap_or(Err(stopped))?.decode(shape) })
+    }
+
+    fn locks(&self) -> &Locks {
+        &self.locks
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {

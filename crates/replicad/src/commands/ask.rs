@@ -7,8 +7,8 @@ pub(super) mod steps;
 
 use bytes::Bytes;
 use crdt::causal::CausalContext;
-use replica::Level;
 use replica::api::{Floor, TokenTooLarge};
+use replica::{Level, NodeId};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -55,6 +55,8 @@ pub(super) struct Asker {
     pub(super) max_reply_bytes: usize,
     /// Whether the command has read its key's record, and passes that read's floor with its steps.
     pub(super) has_read: bool,
+    /// The other node that must execute the steps that write, because the command's lock says so.
+    pub(super) coordinator: Option<NodeId>,
 }
 
 impl Asker {

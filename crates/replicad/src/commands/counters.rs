@@ -1,7 +1,7 @@
 //! Increments: INCR, DECR, INCRBY, DECRBY.
 //!
-//! An increment of an absent key creates a counter, which sums concurrent increments without
-//! coordination. An increment of a string is a compare-and-set.
+//! An increment of an absent key creates a counter, which also sums the increments that take no
+//! lock. An increment of a string is a compare-and-set.
 
 use bytes::Bytes;
 use replica::policies::register::Step;

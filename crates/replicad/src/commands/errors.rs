@@ -125,6 +125,28 @@ fn check_timestamp(conflict: ConflictPolicy, alternative: &str) -> Result<(), Re
     }
 }
 
+/// Returns the error for a command whose key another command may have written at the same time.
+pub(super) fn lock_lost(has_changed: bool) -> Reply {
+    const CAUSE: &str = "the lock on a key ran out before the command ended";
+    Reply::Error(if has_changed {
+        format!("{UNCERTAIN} {CAUSE}; the write was stored, but others may have overlapped it")
+    } else {
+        format!("TRYAGAIN {CAUSE}; nothing was changed")
+    })
+}
+
+/// Returns the error for a key that needs another lock than its transaction has taken.
+pub(super) fn changed_type() -> Reply {
+    Reply::Error(
+        "TRYAGAIN the key's type changed during the transaction; it was not written".into(),
+    )
+}
+
+/// Returns whether a command that has failed with `error` changed nothing and has time left.
+pub(super) fn is_refusal(error: &Reply) -> bool {
+    matches!(error, Reply::Error(it) if !it.starts_with(UNCERTAIN) && !it.starts_with("DEADLINE"))
+}
+
 /// Returns the error for a reply of the node that does not belong to its request.
 pub(super) fn mismatch() -> Reply {
     Reply::error("internal error: the node's reply does not match the request")

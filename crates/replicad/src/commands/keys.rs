@@ -29,7 +29,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Deletes keys of any type and returns how many of them existed.",
         del,
     )
-    .if_linearizable(|_, keys| Ok(del_plan(keys)))
+    .if_ordered(|_, keys| Ok(del_plan(keys)))
     .removes(Removal::AfterRead),
     command(
         "UNLINK key [key ...]",
@@ -40,7 +40,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Deletes keys. An alias of DEL.",
         del,
     )
-    .if_linearizable(|_, keys| Ok(del_plan(keys)))
+    .if_ordered(|_, keys| Ok(del_plan(keys)))
     .removes(Removal::AfterRead),
     command(
         "EXISTS key [key ...]",

@@ -14,6 +14,7 @@ mod glob;
 mod hashes;
 mod keys;
 mod keyspace;
+mod locking;
 mod options;
 mod order;
 mod pipeline;

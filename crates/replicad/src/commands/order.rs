@@ -29,13 +29,14 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use hashbrown::hash_map::EntryRef;
 use smallvec::{SmallVec, smallvec};
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use super::plan::detached;
 use super::table::{Removal, Spec};
 use super::types::{DataType, TYPE_COUNT};
-use super::{Session, Started};
+use super::{Session, Started, locking};
 use crate::backend::BoxFuture;
 use crate::backpressure::share::Share;
 use crate::model::lock;
@@ -209,16 +210,17 @@ impl UnderWay {
         kind.is_write && !self.queue.is_empty()
     }
 
-    /// Queues a plain write, which `start` submits at its turn. Holds `share` until then.
-    fn enqueue(
+    /// Queues a plain write. The result of `prepare` submits it at its turn. Holds `share` until then.
+    fn enqueue<F: FnOnce() -> Started + Send>(
         self: &Arc<Self>,
         kind: Kind,
         keys: KeyList,
         share: Share,
-        start: impl FnOnce() -> Started + Send + 'static,
+        prepare: impl Future<Output = F> + Send + 'static,
     ) -> Started {
         let mut entry = self.begin(kind.queued(), keys);
         Started::Waiting(detached(async move {
+            let start = prepare.await;
             let ticket = match entry.turn().await {
                 Ok(ticket) => ticket,
                 Err(error) => return error,
@@ -274,6 +276,14 @@ impl Entry {
         self.ticket
             .as_ref()
             .is_some_and(|ticket| ticket.is_due(true))
+    }
+
+    /// Waits until [`write`](Self::write) would start at once. Fails if the connection has ended.
+    pub(super) async fn await_write(&self, is_immediate: bool) -> Result<(), Reply> {
+        match &self.ticket {
+            Some(ticket) => ticket.turn(is_immediate).await,
+            None => self.under_way.queue.check_open(),
+        }
     }
 
     /// Runs the write that follows this command's read, in the order of the connection's writes.
@@ -364,12 +374,20 @@ pub(super) fn start_plain(session: &mut Session, spec: &'static Spec, words: &[B
         (false, true) => !under_way.touches(keys),
         (false, false) => !under_way.holds_up(kind, keys),
     };
-    let begin = move |session: &mut Session, words: &[Bytes], keys| {
-        if is_alone {
-            spec.start_plain(session, &words[1..]).awaited()
-        } else {
-            noted(session, spec, words, keys)
-        }
+    let begin = move |session: &mut Session, words: &[Bytes], keys: KeyList| {
+        let started = match locking::claim_keys(session, spec, &keys) {
+            Some(claims) => {
+                let reads = spec.removal == Some(Removal::AfterRead);
+                let prepare = locking::prepare(claims, reads, deferred(session, spec, words));
+                let count = keys.len();
+                let started =
+                    (session.under_way).enqueue(kind, keys, session.share.clone(), prepare);
+                started.of_keys(count)
+            }
+            None if is_alone => spec.start_plain(session, &words[1..]),
+            None => noted(session, spec, words, keys),
+        };
+        if is_alone { started.awaited() } else { started }
     };
     if is_free(&session.under_way, &keys) {
         return begin(session, words, keys);
@@ -391,22 +409,31 @@ fn noted(session: &mut Session, spec: &'static Spec, words: &[Bytes], keys: KeyL
     if spec.removal == Some(Removal::AfterRead) {
         let read = spec.start_plain(session, &words[1..]);
         let share = session.share.clone();
-        return session.under_way.enqueue(kind, keys, share, || read);
+        return session.under_way.enqueue(kind, keys, share, ready(|| read));
     }
     // Forwarded writes have no order across keys.
     if session.under_way.must_queue(kind) && session.backend().owns_everything() {
-        let mut copy = session.for_later_write();
-        let arguments = words[1..].to_vec();
-        let start = move || spec.start_plain(&mut copy, &arguments);
+        let start = deferred(session, spec, words);
         return session
             .under_way
-            .enqueue(kind, keys, session.share.clone(), start);
+            .enqueue(kind, keys, session.share.clone(), ready(start));
     }
     let started = spec.start_plain(session, &words[1..]);
     match started {
         Started::Ready(_) => started,
         _ => guarded(started, session.under_way.begin(kind, keys)),
     }
+}
+
+/// Returns a function that starts a write later, with the connection's present settings.
+fn deferred(
+    session: &Session,
+    spec: &'static Spec,
+    words: &[Bytes],
+) -> impl FnMut() -> Started + Send + use<> {
+    let mut copy = session.for_later_write();
+    let arguments = words[1..].to_vec();
+    move || spec.start_plain(&mut copy, &arguments)
 }
 
 /// Keeps a command's `entry` until its reply is known.

@@ -4,12 +4,13 @@
 //! reply. A transaction is a list of plans. Both take the same path:
 //!
 //! 1. [`batch`] groups the operations by key, and waits for the connection's earlier commands.
-//! 2. [`run`] finds out what a key holds, and submits its steps.
+//! 2. [`run`] takes the key's [lock](key_lock), finds out what it holds, and submits its steps.
 //! 3. [`route`] decides which of the two keyspaces executes each operation.
 //!
 //! Outside a transaction, STRLEN and TYPE run as [`stepless`] reads instead.
 
 mod batch;
+mod key_lock;
 mod route;
 mod run;
 pub(super) mod stepless;

@@ -185,6 +185,7 @@ impl Session {
             guarantees: self.guarantees.clone(),
             share: self.share.weak(),
             has_read: false,
+            coordinator: None,
             max_reply_bytes: self.backend().limits().max_reply_bytes,
             allowance: self.allowance.clone(),
         }

@@ -1,8 +1,8 @@
 //! Values: GET, SET, MGET, MSET, STRLEN.
 //!
-//! A command with several keys submits many requests before it awaits the first answer. Each key is
-//! independent; only the order of submission is kept. Outside a transaction, MGET and MSET do not
-//! use their plans, which would hold a result for every key and continue after an error.
+//! A command with several keys submits many requests before it awaits the first answer. Outside a
+//! transaction, MGET and MSET do not use their plans, which would hold a result for every key and
+//! continue after an error.
 
 use bytes::Bytes;
 use replica::policies::register::{Expiry, Step};
@@ -67,7 +67,7 @@ static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::PAIRS,
         "string",
-        "Writes several keys. Not atomic: each key is written independently.",
+        "Writes several keys. A reader or a failure can find only some of them written.",
         mset,
     )
     .in_transaction(|_, arguments| mset_plan(arguments))

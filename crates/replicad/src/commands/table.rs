@@ -11,6 +11,7 @@ use super::{
     Session, Shared, Started, admin, auth, conditional, connection, errors, expiry, extensions,
     keys, keyspace, server, transactions,
 };
+use crate::model::store::has_string_steps;
 use crate::resp::reply::Reply;
 use crate::telemetry::metrics::Watch;
 
@@ -92,8 +93,9 @@ enum Planning {
     InTransaction,
     /// It has more than the minimum number of arguments.
     WithOptions,
-    /// Also at level `Linearizable`, where the command must read and write in one step.
-    IfLinearizable,
+    /// Also at level `Linearizable`, where the command must read and write in one step, and for one
+    /// key above level `One`, whose lock the steps can share.
+    IfOrdered,
 }
 
 /// One command.
@@ -203,9 +205,9 @@ impl Spec {
         self
     }
 
-    /// Declares the plan that the command runs in a transaction, and at level `Linearizable`.
-    pub(super) const fn if_linearizable(self, plan: Parse) -> Self {
-        self.with_plan(Planning::IfLinearizable, plan)
+    /// Declares the plan that the command runs in a transaction, and if it is [ordered](Planning).
+    pub(super) const fn if_ordered(self, plan: Parse) -> Self {
+        self.with_plan(Planning::IfOrdered, plan)
     }
 
     const fn with_plan(mut self, planning: Planning, plan: Parse) -> Self {
@@ -220,7 +222,11 @@ impl Spec {
             Planning::Always => true,
             Planning::InTransaction => false,
             Planning::WithOptions => words as u64 != self.arity.unsigned_abs(),
-            Planning::IfLinearizable => session.level == Level::Linearizable,
+            Planning::IfOrdered => match session.level {
+                Level::One => false,
+                Level::Linearizable => true,
+                _ => words == 2 && has_string_steps(session.backend().conflict()),
+            },
         }
     }
 

@@ -213,13 +213,16 @@ fn answers_are_asked_for_again_where_all_is_known_that_they_had_seen() {
 fn absent_keys_are_deleted_too() {
     let operations = [Operation::Get, Operation::delete()];
     let mut c = Connection::new();
-    c.expect("DEL a", &Reply::Integer(0));
+    c.expect("DEL a a", &Reply::Integer(0));
     let key = Bytes::from("a");
     let expected = operations
         .into_iter()
         .map(|operation| StoreRequest::new(key.clone(), operation));
     assert_eq!(c.node.state().submitted, expected.collect::<Vec<_>>());
     assert!(c.node.state().submitted_steps.is_empty());
+
+    c.expect("DEL b", &Reply::Integer(0));
+    assert_eq!(c.node.state().written_keys, ["a", "b"]);
 }
 
 #[test]
@@ -262,7 +265,10 @@ fn several_keys_are_submitted_before_the_first_answer() {
     for (line, submitted) in [("MGET a b c", 3), ("EXISTS a a", 2), ("MSET a 1 b 2", 2)] {
         let mut c = Connection::new();
         c.node.state().holding = true;
-        assert!(matches!(c.start(line), Started::Waiting(_)));
+        let Started::Waiting(mut reply) = c.start(line) else {
+            panic!("{line} holds up the next command");
+        };
+        assert_eq!(poll(&mut reply), None);
         assert_eq!(c.request_count(), submitted, "{line}");
     }
 }

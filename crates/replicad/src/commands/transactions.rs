@@ -1,7 +1,7 @@
 //! MULTI, EXEC and DISCARD.
 //!
 //! EXEC runs the [plans](Plan) of the queued commands together, so the commands on one key become
-//! one write. Different keys remain independent.
+//! one write. Different keys are written separately, under the locks of all of them.
 //!
 //! A command without a plan, such as FLUSHDB or R.LEVEL, is a barrier: it runs alone, between the
 //! commands before it and those after it. No key may be used on both sides of a barrier.

@@ -28,6 +28,7 @@ use crate::backend::{
     NodeStatus,
 };
 use crate::limits::Limits;
+use crate::locks::Locks;
 use crate::model::store::{
     ConflictPolicy, KeyPage, Kinds, NodePage, PendingAnswer, PendingSteps, RecordProbe, ScanError,
     Space, StepError, StepRequest, StoreAnswer, StoreRequest,
@@ -85,6 +86,7 @@ pub(super) struct NodeBackend {
     pub(super) cluster: Arc<dyn Cluster>,
     pub(super) options: Arc<NetworkOptions>,
     pub(super) owned: Arc<Owned>,
+    pub(super) locks: Locks,
     pub(super) started: Instant,
     pub(super) metrics: Arc<RequestMetrics>,
     /// Allows one snapshot at a time, because each reads the whole store.
@@ -199,6 +201,10 @@ impl Backend for NodeBackend {
             Ok(inbox) => inbox.submit_steps(request, self.options.node()),
             Err(error) => rejected_steps(error),
         }
+    }
+
+    fn locks(&self) -> &Locks {
+        &self.locks
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {

@@ -11,6 +11,7 @@ use super::requests::{Client, Job};
 use super::spaces::Spaces;
 use super::view::View;
 use crate::backend::{Impairment, NodeState};
+use crate::locks::Seats;
 use crate::model::policies::StringPolicy;
 use crate::model::store::{
     Kinds, NodePage, Operation, PendingAnswer, PendingSteps, RecordProbe, Space, StepError,
@@ -33,6 +34,9 @@ pub(super) trait Inbox: Send + Sync {
 
     /// Returns what the local replica holds under a key, in one keyspace or in both.
     fn kinds(&self, space: Option<Space>, key: &[u8]) -> Kinds;
+
+    /// Describes the partitions for the locks.
+    fn seats(&self) -> Seats;
 
     /// Returns how many keys of the local replica have a deadline.
     fn expiring_count(&self) -> usize;
@@ -112,6 +116,10 @@ impl<S: StringPolicy> Inbox for Mailbox<Spaces<S>> {
             Some(space) => self.read().view().kinds_in(space, key),
             None => self.read().view().kinds(key),
         }
+    }
+
+    fn seats(&self) -> Seats {
+        self.read().seats()
     }
 
     fn expiring_count(&self) -> usize {

@@ -23,6 +23,7 @@ use super::options::{NetworkOptions, SpaceConfigs};
 use super::spaces::{Spaces, Traced};
 use crate::backend::Backend;
 use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
+use crate::locks::Locks;
 use crate::model::lock;
 use crate::model::store::ConflictPolicy;
 use crate::telemetry::metrics::RequestMetrics;
@@ -98,6 +99,7 @@ struct Shared {
     /// The request metrics of each node.
     metrics: BTreeMap<NodeId, Arc<RequestMetrics>>,
     inboxes: Arc<Inboxes>,
+    locks: Locks,
     /// Locked for as long as a node is being stopped or started.
     threads: Mutex<Threads>,
     readers: Mutex<BTreeMap<NodeId, StoreReader>>,
@@ -137,6 +139,7 @@ impl LocalCluster {
             started: Instant::now(),
             metrics: (1..=nodes).map(|id| (NodeId(id), Arc::default())).collect(),
             inboxes: Arc::default(),
+            locks: Locks::in_one_process(),
             threads: Mutex::default(),
             readers: Mutex::default(),
             verifying: Semaphore::new(1),
@@ -210,6 +213,7 @@ impl Shared {
             cluster: Arc::<Self>::clone(self),
             options: Arc::new(self.options(node)),
             owned: Arc::new(Owned::new(&self.config(node))),
+            locks: self.locks.of(node),
             started: self.started,
             metrics: self.metrics.get(&node).cloned().unwrap_or_default(),
             snapshotting: Arc::clone(&self.snapshotting),

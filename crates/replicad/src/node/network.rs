@@ -17,12 +17,14 @@ use tokio::sync::{Semaphore, watch};
 
 use super::inbox::Inbox;
 use super::layouts::Owned;
+use super::locking;
 use super::options::NetworkOptions;
 use super::overview::Report;
 use super::questions::{Askers, Questions};
 use super::spaces::{Spaces, Traced};
 use super::wire::PeerMessage;
 use crate::backend::NodeState;
+use crate::locks::Locks;
 use crate::model::policies::StringPolicy;
 use crate::telemetry::metrics::RequestMetrics;
 
@@ -38,6 +40,7 @@ pub(super) struct Network {
     /// Set when the actor starts.
     pub(super) inbox: OnceLock<Arc<dyn Inbox>>,
     pub(super) owned: Arc<Owned>,
+    pub(super) locks: Locks,
     pub(super) questions: Mutex<Questions>,
     pub(super) askers: Askers,
     pub(super) metrics: Arc<RequestMetrics>,
@@ -80,6 +83,7 @@ impl Network {
                     server,
                 ),
                 owned: Arc::new(Owned::new(&options.configs.strings)),
+                locks: locking::start(node, network.clone()),
                 expiries: watch::Sender::new(options.expiries.clone()),
                 options: Arc::new(options),
                 started: Instant::now(),
@@ -173,6 +177,10 @@ impl<S: StringPolicy> Service for Server<S> {
         match PeerMessage::<S>::decode_frame(&frame)? {
             PeerMessage::Space(message) => self.deliver(from, (message, None)),
             PeerMessage::Named(name, message) => self.deliver(from, (message, Some(name))),
+            PeerMessage::Locks(batch) => self.with_network(|it| {
+                it.locks.receive(from, batch);
+                it.send_locks();
+            }),
             PeerMessage::Standing(standing) => host.handle_standing(from, standing),
             PeerMessage::Status(message) => self.with_network(|it| it.handle_status(from, message)),
             PeerMessage::AskKeys(number, after, limit) => {

@@ -152,6 +152,7 @@ impl ProcessNode {
             cluster: Arc::<Network>::clone(network),
             options: Arc::clone(&network.options),
             owned: Arc::clone(&network.owned),
+            locks: network.locks.clone(),
             started: network.started,
             metrics: Arc::clone(&network.metrics),
             snapshotting: Arc::clone(&network.snapshotting),

@@ -1,6 +1,7 @@
 //! The requests in a node's inbox, and the way back to their clients.
 
 use bytes::Bytes;
+use replica::policies::register::Step;
 use replica::{NodeId, Outcome, RequestError};
 use std::mem::take;
 use tokio::sync::oneshot;
@@ -45,7 +46,9 @@ impl Job {
         match self {
             Self::Operation(request, _) => request.operation.space() == Space::Strings,
             Self::Steps(request) => match &request.steps {
-                Steps::String(steps) => steps.first().is_some_and(overwrites),
+                Steps::String(steps) => {
+                    steps.first().is_some_and(overwrites) || steps[..] == [Step::delete()]
+                }
                 Steps::Record(_) => false,
             },
         }

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use replica::api::{Mode, RequestId};
+use replica::policies::register::Step;
 use replica::protocol::{MessageOf, Node, NodeMessage, NodeOutput, Now};
 use replica::storage::StorageError;
-use replica::{Command, NodeId, Request, RequestError};
+use replica::{Command, Level, NodeId, Request, RequestError};
 use replica_runtime::host::{
     self, Admission, Batches, Flush, Keyspace, Machine, Output, Permit, Source,
 };
@@ -13,12 +14,14 @@ use std::sync::Arc;
 
 use super::layouts::Owned;
 use super::lines::{Lines, Waiting};
+use super::locking;
 use super::options::SpaceConfigs;
 use super::probes::{Probes, Tally};
 use super::requests::{Client, Done, Job};
 use super::trails::{self, Trails};
 use super::view::{Clock, View};
 use super::wire::{KeyspaceMessage, RequestName};
+use crate::locks::Seats;
 use crate::model::policies::{RecordWrite, Records, StorePolicy as _, StringPolicy};
 use crate::model::store::{RecordProbe, Space, StepRequest, Steps};
 
@@ -32,6 +35,8 @@ pub(super) struct Spaces<S: StringPolicy> {
     pub(super) types: Node<Records>,
     /// The most bytes of results that a peer message can carry.
     pub(super) max_forwarded_reply_bytes: usize,
+    /// Whether the cluster has begun with this start of the node.
+    pub(super) is_new: bool,
     /// `None` if the layout never changes.
     following: Option<Following>,
     /// The key on which each connection may have a write that yields to another operation.
@@ -67,6 +72,7 @@ impl<S: StringPolicy> Spaces<S> {
             strings,
             types,
             max_forwarded_reply_bytes: usize::MAX,
+            is_new: false,
             following: None,
             yielded: BTreeMap::new(),
             lines: Lines::default(),
@@ -81,7 +87,10 @@ impl<S: StringPolicy> Spaces<S> {
     pub(super) fn load(source: &Source<'_>, configs: &SpaceConfigs) -> Result<Self, StorageError> {
         let strings = source.node(Space::Strings, &configs.strings)?;
         let types = source.follower(&strings, Space::Types, &configs.records())?;
-        Ok(Self::new(strings, types))
+        Ok(Self {
+            is_new: source.is_bootstrap(),
+            ..Self::new(strings, types)
+        })
     }
 
     /// Updates `owned` and the size limits in `configs` whenever the layout changes.
@@ -99,6 +108,10 @@ impl<S: StringPolicy> Spaces<S> {
             spaces: [&self.strings, &self.types],
             clock: Clock::System,
         }
+    }
+
+    pub(super) fn seats(&self) -> Seats {
+        locking::seats(&self.types, self.is_new)
     }
 
     const fn node(&self) -> NodeId {
@@ -135,7 +148,12 @@ impl<S: StringPolicy> Spaces<S> {
                 Space::Strings => self.start_on_string(id, S::request(request), probe, admission),
                 Space::Types => admission.request(&mut self.types, id, Records::request(request)),
             },
-            Job::Steps(request) => self.start_steps(id, request, admission),
+            Job::Steps(request) => {
+                let space = request.steps.space();
+                self.pin(space, id, request.coordinator);
+                let started = self.start_steps(id, request, admission);
+                started.inspect_err(|_| self.pin(space, id, None))
+            }
         }?;
         let is_queued = self.strings.is_queued(id) || self.types.is_queued(id);
         if let Some(connection) = connection.filter(|_| is_queued) {
@@ -198,6 +216,13 @@ impl<S: StringPolicy> Spaces<S> {
         Ok(())
     }
 
+    fn pin(&mut self, space: Space, id: RequestId, replica: Option<NodeId>) {
+        match space {
+            Space::Strings => self.strings.pin(id, replica),
+            Space::Types => self.types.pin(id, replica),
+        }
+    }
+
     fn start_steps(
         &mut self,
         id: RequestId,
@@ -205,9 +230,12 @@ impl<S: StringPolicy> Spaces<S> {
         admission: Admission,
     ) -> Result<(), RequestError> {
         let key = request.key;
+        let has_read = request.has_read && self.types.partition_for(&key).is_some();
         match request.steps {
             Steps::String(steps) => {
+                let deletes = steps == [Step::delete()] && request.level != Level::Linearizable;
                 let command = S::execute_steps(key, steps).ok_or(RequestError::AtomicNotOffered)?;
+                let command = without_read(command, has_read && deletes);
                 let mut protocol = Request::new(command, request.level).after(request.floor);
                 protocol.timeout_ms = request.timeout_ms;
                 self.start_on_string(id, protocol, request.probe, admission)
@@ -217,14 +245,7 @@ impl<S: StringPolicy> Spaces<S> {
                     Some(_) => request.max_reply_bytes,
                     None => request.max_reply_bytes.min(self.max_forwarded_reply_bytes),
                 };
-                let has_read = request.has_read && self.types.partition_for(&key).is_some();
-                let mut command = RecordWrite::command(key, steps, limit);
-                if let Command::Execute { mode, .. } = &mut command
-                    && *mode == Mode::AfterRead
-                    && has_read
-                {
-                    *mode = Mode::Blind;
-                }
+                let command = without_read(RecordWrite::command(key, steps, limit), has_read);
                 let mut protocol = Request::new(command, request.level).after(request.floor);
                 protocol.timeout_ms = request.timeout_ms;
                 admission.request(&mut self.types, id, protocol)
@@ -252,6 +273,17 @@ impl<S: StringPolicy> Spaces<S> {
             .sent(self.strings.config().node, to, &message, requester);
         Output::Send(to, (message, name))
     }
+}
+
+/// Removes the read before a write if this replica `has_read` the key for the same command.
+const fn without_read<W>(mut command: Command<W>, has_read: bool) -> Command<W> {
+    if let Command::Execute { mode, .. } = &mut command
+        && matches!(mode, Mode::AfterRead)
+        && has_read
+    {
+        *mode = Mode::Blind;
+    }
+    command
 }
 
 impl<S: StringPolicy> Machine for Spaces<S> {

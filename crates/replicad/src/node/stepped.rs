@@ -23,6 +23,7 @@ use crate::backend::{
     AdminError, Backend, BoxFuture, ClusterStatus, HorizonReport, Impairment, NodeInfo, NodeState,
 };
 use crate::limits::Limits;
+use crate::locks::Locks;
 use crate::model::lock;
 use crate::model::policies::StringPolicy;
 use crate::model::store::{
@@ -51,7 +52,8 @@ const START: Now = Now {
 pub(crate) struct Stepped<S: StringPolicy> {
     conflict: ConflictPolicy,
     limits: Limits,
-    world: Mutex<World<S>>,
+    locks: Locks,
+    world: Arc<Mutex<World<S>>>,
     /// Stands for the other clients. It runs before each request, except its own.
     #[cfg(test)]
     pub(crate) interruption: Mutex<Option<Box<dyn FnMut() + Send>>>,
@@ -111,7 +113,8 @@ impl<S: StringPolicy> Stepped<S> {
         Self {
             conflict,
             limits,
-            world: Mutex::new(world),
+            locks: Locks::in_one_process(),
+            world: Arc::new(Mutex::new(world)),
             #[cfg(test)]
             interruption: Mutex::default(),
         }
@@ -149,6 +152,12 @@ impl<S: StringPolicy> Stepped<S> {
         self
     }
 
+    /// Lets any command interrupt any other, as after the loss of a lock.
+    pub(crate) fn without_locks(mut self) -> Self {
+        self.locks = Locks::disabled();
+        self
+    }
+
     /// Stops the clock, except while a request waits for a timer.
     pub(crate) fn with_stopped_clock(self) -> Self {
         self.world().request_ms = 0;
@@ -172,7 +181,9 @@ fn open<S: StringPolicy>(strings: Config, start: Start, random: u64, now: Now) -
     let valid = "a valid configuration";
     let strings = Node::open(strings, start, |_| None, random, now).expect(valid);
     let types = Node::open_following(&strings, types, start, |_| None, random, now);
-    Spaces::new(strings, types.expect(valid))
+    let mut spaces = Spaces::new(strings, types.expect(valid));
+    spaces.is_new = start == Start::Bootstrap;
+    spaces
 }
 
 /// Panics if the state of one of the node's partitions breaks an invariant.
@@ -298,6 +309,10 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         let (client, answer) = Client::of_steps(&mut request, node);
         world.submit(Job::Steps(request), client);
         answer
+    }
+
+    fn locks(&self) -> &Locks {
+        &self.locks
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {

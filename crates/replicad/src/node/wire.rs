@@ -19,6 +19,7 @@ use replica_runtime::net::Frame;
 use serde::{Deserialize, Serialize};
 
 use super::status::StatusMessage;
+use crate::locks::Batch;
 use crate::model::policies::{Records, StringPolicy};
 use crate::model::store::NodePage;
 
@@ -46,6 +47,8 @@ pub enum PeerMessage<S: StringPolicy> {
     AskKeys(u64, Option<Bytes>, usize),
     /// The reply to the query for keys that has this number.
     Keys(u64, Result<NodePage, RequestError>),
+    /// Requests for locks on keys, and their replies.
+    Locks(Batch),
 }
 
 /// A cluster-wide ID of a client's request, by which the request is traced in the logs.
@@ -182,7 +185,8 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
             | Self::AskReport(_)
             | Self::Report(..)
             | Self::AskKeys(..)
-            | Self::Keys(..) => 0,
+            | Self::Keys(..)
+            | Self::Locks(_) => 0,
         }
     }
 
@@ -234,7 +238,8 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
             | Self::AskReport(_)
             | Self::Report(..)
             | Self::AskKeys(..)
-            | Self::Keys(..) => true,
+            | Self::Keys(..)
+            | Self::Locks(_) => true,
         }
     }
 }

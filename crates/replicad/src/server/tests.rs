@@ -119,7 +119,7 @@ async fn commands_overlap_and_those_behind_a_deletion_wait_for_it() {
     let commands: [&[&[u8]]; 4] = [
         &[b"SET", b"a", b"1"],
         &[b"GET", b"b"],
-        &[b"DEL", b"a"],
+        &[b"DEL", b"a", b"a"],
         &[b"SET", b"a", b"2"],
     ];
     for words in commands {

@@ -40,6 +40,7 @@ mod porcupine;
 mod races;
 mod raw;
 mod relay;
+mod replies;
 mod rounds;
 mod scenarios;
 mod siblings;
@@ -58,6 +59,11 @@ use one_server::{
 };
 use races::set_nx_never_has_two_winners;
 use replica::{ClockKind, Config};
+use replies::{
+    concurrent_writes_of_several_keys_leave_no_mix, replies_are_linearizable,
+    replies_are_linearizable_among_five,
+    transaction_of_two_types_is_atomic_beside_a_client_of_its_node,
+};
 use rounds::play;
 use scenarios::{play_on_processes, play_with};
 use stores::{
@@ -86,6 +92,9 @@ const SHORT: &[(&str, fn())] = tests![
     c7_a_node_that_comes_back_gets_what_it_missed,
     set_nx_never_has_two_winners,
     concurrent_dels_count_a_key_once,
+    replies_are_linearizable,
+    concurrent_writes_of_several_keys_leave_no_mix,
+    transaction_of_two_types_is_atomic_beside_a_client_of_its_node,
     far_node_follows_every_acknowledged_write,
     hash_that_replaces_a_string_survives_a_concurrent_expire,
     lock_has_one_holder_and_gives_no_error,
@@ -96,6 +105,7 @@ const LONG: &[(&str, fn())] = tests![
     kills_with_tls,
     kills_between_syncs,
     kills_among_five,
+    replies_are_linearizable_among_five,
     networks,
     processes,
     damaged_stores,

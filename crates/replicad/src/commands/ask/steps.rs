@@ -80,6 +80,7 @@ impl Asker {
         let backend = &self.shared.backend;
         request.max_reply_bytes = self.max_reply_bytes;
         request.has_read = self.has_read;
+        request.coordinator = self.coordinator.filter(|_| is_write);
         // The reply to a description is small, and so is never worth dropping.
         let is_small = matches!(&request.steps, Steps::Record(all) if all[..] == [RecordStep::Describe])
             || matches!(&request.steps, Steps::String(all) if all[..] == [Step::Exists]);

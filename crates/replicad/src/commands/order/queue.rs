@@ -10,6 +10,8 @@ use tokio::sync::Notify;
 use crate::model::lock;
 use crate::resp::reply::Reply;
 
+const ENDED: &str = "the connection has ended";
+
 /// Lets writes reach the node in the order in which they joined.
 #[derive(Debug, Clone, Default)]
 pub(super) struct WriteQueue(Arc<Mutex<Writes>>);
@@ -48,6 +50,15 @@ impl WriteQueue {
     pub(super) fn is_empty(&self) -> bool {
         let writes = self.lock();
         writes.waiting.is_empty() && writes.reading.is_empty()
+    }
+
+    /// Fails if the connection has ended.
+    pub(super) fn check_open(&self) -> Result<(), Reply> {
+        if self.lock().is_closed {
+            Err(Reply::error(ENDED))
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn join(&self) -> Ticket {
@@ -97,7 +108,7 @@ impl Ticket {
         let mut future = pin!(future);
         poll_fn(|context| {
             if is_cancelled() {
-                Poll::Ready(Err(Reply::error("the connection has ended")))
+                Poll::Ready(Err(Reply::error(ENDED)))
             } else {
                 future.as_mut().poll(context).map(Ok)
             }

@@ -1,15 +1,18 @@
 //! Starts the plans of a command or a transaction, with one run for each key.
 
+use replica::Level;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::key_lock::KeyLock;
 use super::run::{KeyRun, Path};
 use super::{Finish, Op, OpResult, Outcome, Plan};
 use crate::backend::BoxFuture;
-use crate::commands::ask::KEYS_AT_A_TIME;
-use crate::commands::errors::{although, reply_too_large};
+use crate::commands::ask::{Ahead, KEYS_AT_A_TIME};
+use crate::commands::errors::{although, reply_too_large, request_error};
 use crate::commands::order::{self, Kind, UnderWay};
-use crate::commands::{Session, Started};
+use crate::commands::{Session, Started, locking};
+use crate::locks::Locks;
 use crate::model::policies::{REPLY_ITEM_BYTES, RecordError, RecordStep};
 use crate::resp::reply::Reply;
 
@@ -49,13 +52,53 @@ pub(in crate::commands) fn start(
     let plans = plans.into_iter();
     let plans = plans.map(|plan| (plan.ops.into_iter().map(&mut group).collect(), plan.finish));
     let plans = plans.collect();
-    Batch {
+    let mut batch = Batch {
         runs,
         plans,
         combine,
         budget,
+    };
+    let mut writes = batch.runs.iter().filter(|run| run.is_write());
+    if session.level == Level::One || writes.nth(1).is_none() {
+        return batch.start(session);
     }
-    .start(session)
+    let under_way = Arc::clone(&session.under_way);
+    let locks = session.backend().locks().clone();
+    Started::resumed(async move {
+        // An earlier command may wait for a lock, so none may be held while waiting for it.
+        under_way.idle().await;
+        |_: &mut Session| {
+            Started::held(async {
+                lock_all(&mut batch.runs, locks).await;
+                batch.run(None, under_way).awaited()
+            })
+        }
+    })
+}
+
+/// Gives each run that writes the lock of its key, or else makes all runs fail.
+async fn lock_all(runs: &mut [KeyRun], locks: Locks) {
+    let priority = locks.next_priority();
+    let writes = runs.iter().filter(|run| run.is_write());
+    let wishes = writes.map(|run| {
+        let sharing = KeyLock::sharing_in_transaction(&run.ops, run.asker.level);
+        (run.key.clone(), sharing)
+    });
+    let claims = wishes
+        .collect::<Vec<_>>()
+        .into_iter()
+        .map(move |(key, sharing)| {
+            let claim = locks.claim(&key, priority, sharing);
+            claim.map_err(|error| request_error(&error))
+        });
+    match locking::hold_all(Ahead::new(Box::new(claims))).await {
+        Ok(held) => {
+            for (run, claim) in runs.iter_mut().filter(|run| run.is_write()).zip(held) {
+                run.lock = Some(KeyLock::begun(&run.asker, &run.key, priority, claim));
+            }
+        }
+        Err(error) => (runs.iter_mut()).for_each(|run| run.failure = Some(error.clone())),
+    }
 }
 
 impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
@@ -77,18 +120,24 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
         let is_unbounded = |run: &KeyRun| run.is_write() && run.ops.iter().any(Op::returns_values);
         let is_awaited =
             self.runs.len() > 1 || self.runs.iter().any(is_unbounded) || order::is_serial(session);
+        let reply = self.run(path, Arc::clone(&session.under_way));
+        if is_awaited { reply.awaited() } else { reply }
+    }
+
+    /// Starts the runs. `path` is that of the only run, if there is only one.
+    fn run(self, path: Option<Path>, under_way: Arc<UnderWay>) -> Started {
         let mut window = Window {
             waiting: self.runs.into_iter(),
             started: VecDeque::new(),
             weight: 0,
             path,
             budget: self.budget,
-            under_way: Arc::clone(&session.under_way),
+            under_way,
         };
         window.fill();
         let plans = self.plans;
         let combine = self.combine;
-        let reply = Started::waiting(async move {
+        Started::waiting(async move {
             let mut results = Vec::new();
             while let Some(of_key) = window.next().await {
                 results.push(of_key.into_iter());
@@ -100,8 +149,7 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
                 tokio::task::consume_budget().await;
             }
             combine(replies)
-        });
-        if is_awaited { reply.awaited() } else { reply }
+        })
     }
 }
 

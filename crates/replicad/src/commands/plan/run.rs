@@ -5,6 +5,7 @@ use replica::Level;
 use replica::api::Floor;
 use replica::policies::register::{Condition, DeadlineCondition, Expiry, Step, StepResult};
 
+use super::key_lock::KeyLock;
 use super::route::{Round, Router, Rules, of_string};
 use super::{Op, OpResult, Outcome, stepless};
 use crate::backend::BoxFuture;
@@ -13,7 +14,7 @@ use crate::commands::ask::absence::Repeats;
 use crate::commands::ask::notice::Notice;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::{Executed, Pending};
-use crate::commands::errors::{although, mismatch};
+use crate::commands::errors::{although, changed_type, is_refusal, mismatch};
 use crate::commands::order::{Entry, Kind};
 use crate::model::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
@@ -40,6 +41,10 @@ pub(super) struct KeyRun {
     pub(super) asker: Asker,
     pub(super) key: Bytes,
     pub(super) ops: Vec<Op>,
+    /// `None` if the operations need no lock, or have not started.
+    pub(super) lock: Option<KeyLock>,
+    /// The error of all operations, if they must not start.
+    pub(super) failure: Option<Reply>,
     rules: Rules,
     /// What the earlier requests have observed in the keyspace of strings. Each request may go to
     /// another replica.
@@ -65,6 +70,8 @@ impl KeyRun {
             asker,
             key,
             ops: Vec::new(),
+            lock: None,
+            failure: None,
             rules,
             seen_strings: Floor::default(),
             seen_records: Floor::default(),
@@ -124,43 +131,42 @@ impl KeyRun {
 
     /// Submits the first requests, and returns one result for each operation. `entry` is held until
     /// the results are known.
-    pub(super) fn start(self, path: Path, entry: Entry) -> BoxFuture<Vec<OpResult>> {
-        let refusals = self.ops.iter().map(|op| self.rules.refusal(op).map(Err));
-        if let Some(refusals) = refusals.collect() {
+    pub(super) fn start(mut self, path: Path, entry: Entry) -> BoxFuture<Vec<OpResult>> {
+        let refusal = |op| self.rules.refusal(op).or_else(|| self.failure.clone());
+        if let Some(refusals) = self.ops.iter().map(|op| refusal(op).map(Err)).collect() {
             return Box::pin(std::future::ready(refusals));
         }
         let count = self.ops.len();
+        let lock = self.lock.take_if(|_| path != Path::Survey);
         let results = match path {
             Path::Record => self.on_record(),
             Path::Overwrite => self.overwrite(),
             Path::Read => self.read(Repeats::default()),
-            Path::Survey => {
-                // A guess may miss, so the command keeps its place in the write queue meanwhile.
-                let guess = if entry.is_first_write()
-                    && let Some(steps) = self.steps_for_string()
-                {
-                    Some(self.ask_strings(steps, None))
-                } else {
-                    None
-                };
-                let share = self.asker.share.upgrade();
-                let survey = guess.is_none().then(|| self.survey());
-                return detached(async move {
-                    let _held = share;
-                    let mut run = self;
-                    if let Some(guess) = guess
-                        && let Some(result) = run.check_guess(guess).await.transpose()
-                    {
-                        return vec![result];
-                    }
-                    run.rounds(survey, entry).await
-                });
-            }
+            Path::Survey => return self.after_survey(entry),
         };
         Box::pin(async move {
             let _held = entry;
             let failed = |error: Reply| (0..count).map(|_| Err(error.clone())).collect();
-            results.await.unwrap_or_else(failed)
+            let mut results: Vec<_> = results.await.unwrap_or_else(failed);
+            if let Some(lock) = lock {
+                lock.end(&mut results, true).await;
+            }
+            results
+        })
+    }
+
+    fn after_survey(mut self, entry: Entry) -> BoxFuture<Vec<OpResult>> {
+        if self.lock.is_none() && self.rules.level != Level::One {
+            self.lock = Some(KeyLock::new(&self.asker, &self.key, &self.ops));
+        }
+        // A guess may miss, so the command keeps its place in the write queue meanwhile.
+        let guess = (entry.is_first_write().then(|| self.steps_for_string())).flatten();
+        let is_held = self.lock.as_mut().is_none_or(KeyLock::request);
+        let survey = (is_held && guess.is_none()).then(|| self.survey());
+        let share = self.asker.share.upgrade();
+        detached(async move {
+            let _held = share;
+            self.rounds(guess, survey, entry).await
         })
     }
 
@@ -259,15 +265,20 @@ impl KeyRun {
         is_string.then(|| vec![Step::Exists, step])
     }
 
-    /// Awaits [those steps](Self::steps_for_string). Returns `None` if the string was gone.
-    async fn check_guess(&mut self, guess: Pending<StepResult>) -> Result<Option<Outcome>, Reply> {
-        let strings = guess.await?;
-        self.seen_strings.join(&strings.seen);
-        if strings.took_effect {
-            self.settle_type_conflict().await;
+    /// Runs [those steps](Self::steps_for_string). Returns no result if the string was gone.
+    async fn guess(&mut self, steps: Vec<Step>, entry: &Entry) -> Result<Vec<OpResult>, Reply> {
+        if let Some(lock) = &mut self.lock {
+            lock.held().await?;
+            entry.await_write(true).await?;
+            if !lock.begin() {
+                return Ok(Vec::new());
+            }
         }
+        let strings = self.ask_strings(steps, None).await?;
+        self.seen_strings.join(&strings.seen);
+        self.has_changed |= strings.took_effect;
         let [exists, result] = <[_; 2]>::try_from(strings.results).map_err(|_| mismatch())?;
-        exists.applied.then(|| of_string(result)).transpose()
+        Ok(Vec::from_iter(exists.applied.then(|| of_string(result))))
     }
 
     fn survey(&self) -> Survey {
@@ -287,23 +298,64 @@ impl KeyRun {
 
     /// Executes all operations. That takes one round, unless the keyspace of an operation depends
     /// on the result of an earlier one.
-    async fn rounds(mut self, mut first: Option<Survey>, mut entry: Entry) -> Vec<OpResult> {
+    async fn rounds(
+        mut self,
+        mut guess: Option<Vec<Step>>,
+        mut first: Option<Survey>,
+        mut entry: Entry,
+    ) -> Vec<OpResult> {
         let mut results = Vec::with_capacity(self.ops.len());
         let mut repeats = Repeats::default();
         while !self.ops.is_empty() {
-            let survey = first.take().unwrap_or_else(|| self.survey());
-            match self.round(survey, &mut entry, &mut repeats).await {
+            let done = match guess.take() {
+                Some(steps) => self.guess(steps, &entry).await,
+                None => self.round(first.take(), &mut entry, &mut repeats).await,
+            };
+            // Another replica can take over, but not beside the other holders of the lock.
+            let may_move = self.asker.coordinator.take().is_some();
+            match done {
                 Ok(done) => {
                     self.ops.drain(..done.len());
                     results.extend(done);
                 }
+                Err(error) if may_move && is_refusal(&error) && self.stop_sharing().await => {}
                 Err(error) => results.extend(self.ops.drain(..).map(|_| Err(error.clone()))),
             }
         }
         if self.has_changed {
             self.settle_type_conflict().await;
         }
+        if let Some(lock) = self.lock {
+            lock.end(&mut results, self.has_changed).await;
+        }
         results
+    }
+
+    async fn stop_sharing(&mut self) -> bool {
+        match &mut self.lock {
+            Some(lock) => lock.stop_sharing().await,
+            None => false,
+        }
+    }
+
+    /// Waits for the turn of a round's writes, and keeps the lock for them. Returns `false` if the
+    /// key must be surveyed again.
+    async fn secure(
+        &mut self,
+        round: &Round,
+        entry: &Entry,
+        is_immediate: bool,
+    ) -> Result<bool, Reply> {
+        let Some(lock) = &mut self.lock else {
+            return Ok(true);
+        };
+        if !lock.covers(round, &self.ops, self.rules.level) {
+            let may_repeat = lock.stop_sharing().await;
+            return may_repeat.then_some(false).ok_or_else(changed_type);
+        }
+        entry.await_write(is_immediate).await?;
+        self.asker.coordinator = lock.coordinator();
+        Ok(lock.begin())
     }
 
     /// Deletes the record if a concurrent write has left the local replica with both a string and
@@ -324,10 +376,14 @@ impl KeyRun {
     /// none if the key must be surveyed again.
     async fn round(
         &mut self,
-        survey: Survey,
+        survey: Option<Survey>,
         entry: &mut Entry,
         repeats: &mut Repeats,
     ) -> Result<Vec<OpResult>, Reply> {
+        if let (None, Some(lock)) = (&survey, &mut self.lock) {
+            lock.held().await?;
+        }
+        let survey = survey.unwrap_or_else(|| self.survey());
         let string = survey.string.await?;
         let has_string = string.results.iter().any(|exists| exists.applied);
         let is_ruled_out = survey.record.is_ruled_out();
@@ -341,7 +397,10 @@ impl KeyRun {
         let needs_key = |step: &Step| step.is_read() || matches!(step, Step::SetDeadline { .. });
         let is_absent = !has_string && record.kinds.is_empty();
         let all_need_key = self.ops.iter().all(|op| op.step().is_some_and(needs_key));
-        if is_absent && all_need_key {
+        // A tombstone must not introduce a key that is over the limit.
+        let is_too_long = self.key.len() > self.asker.shared.backend.limits().max_key_bytes
+            && self.ops.iter().all(|op| op.step().is_some());
+        if is_absent && (all_need_key || is_too_long) {
             if repeats
                 .is_needed(&self.asker, &self.key, string.seen.time, is_ruled_out)
                 .await?
@@ -352,11 +411,17 @@ impl KeyRun {
         }
         let round = Router::new(self.rules, has_string, &record).route(&self.ops);
         self.asker.has_read = true;
-        let is_immediate = round.strings.is_empty() && round.op_count() == self.ops.len();
+        let only_deletes = round.strings == [Step::delete()]
+            && round.records.is_empty()
+            && self.rules.has_string_steps()
+            && self.rules.level != Level::Linearizable;
+        let is_immediate =
+            (round.strings.is_empty() || only_deletes) && round.op_count() == self.ops.len();
         // The surveys of operations for records can overlap the connection's earlier writes.
         let is_current = !self.ops.iter().all(Op::is_for_record);
         let (strings, records) = match round.known_results(record).filter(|_| is_current) {
             Some(records) => (Vec::new(), records),
+            None if !self.secure(&round, entry, is_immediate).await? => return Ok(Vec::new()),
             None => self.execute(&round, entry, is_immediate).await?,
         };
         if round.must_repeat(&strings) {
@@ -364,9 +429,11 @@ impl KeyRun {
             return Ok(Vec::new());
         }
         let ops = &self.ops[..round.op_count()];
+        let deletes_record =
+            round.starts_as_record && matches!(ops, [Op::Key(Step::Delete { .. })]);
         let results = round.results(ops, self.rules, strings, records);
         // The key may have moved to the other keyspace since the survey.
-        if all_need_key && has_missed_key(ops, &results) && repeats.try_add() {
+        if (all_need_key || deletes_record) && has_missed_key(ops, &results) && repeats.try_add() {
             return Ok(Vec::new());
         }
         Ok(results)
@@ -446,7 +513,7 @@ fn has_missed_key(ops: &[Op], results: &[OpResult]) -> bool {
         Step::SetDeadline { expiry, condition } => {
             *condition == DeadlineCondition::Always && *expiry != Expiry::Never
         }
-        _ => matches!(step, Step::Get | Step::Exists),
+        _ => matches!(step, Step::Get | Step::Exists) || *step == Step::delete(),
     };
     let is_miss = |result: &OpResult| matches!(result, Ok(it) if !it.applied && it.value.is_none());
     ops.iter().filter_map(Op::step).any(always_applies) && results.iter().all(is_miss)

@@ -42,6 +42,17 @@ impl Real {
 
     /// Connects to a node that stores no key and forwards every command.
     pub(super) fn forwarder() -> Self {
+        Self::to(Self::forwarding_node(), None)
+    }
+
+    /// Connects like [`both_kinds`](Self::both_kinds), to nodes whose locks exclude nobody.
+    pub(super) fn without_locks() -> [Self; 2] {
+        let replica = Stepped::new(ConflictPolicy::Hybrid, 3, Limits::default());
+        let nodes = [replica.with_stopped_clock(), Self::forwarding_node()];
+        nodes.map(|node| Self::to(node.without_locks(), None))
+    }
+
+    fn forwarding_node() -> Stepped<Register> {
         let id = NodeId(2);
         let node = Stepped::new(ConflictPolicy::Hybrid, 2, Limits::default()).through(id);
         let placement = node.placement(Space::Strings);
@@ -50,7 +61,7 @@ impl Real {
                 .partitions()
                 .all(|it| !placement.owners(it).contains(&id))
         );
-        Self::to(node.with_stopped_clock(), None)
+        node.with_stopped_clock()
     }
 
     /// Connects to a replica and to a forwarder, each in its own cluster.

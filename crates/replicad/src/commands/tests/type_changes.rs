@@ -78,7 +78,7 @@ fn read_finds_a_key_whose_type_changes_between_its_requests() {
         ("EXPIRE k 9", "0"),
         ("GETEX k EX 9", "nil"),
     ];
-    for mut c in Real::both_kinds() {
+    for mut c in Real::without_locks() {
         for (read, absent) in reads {
             // Bit 0 chooses the first type. Each further bit changes the type before one request.
             for schedule in 0..64 {
@@ -106,7 +106,7 @@ fn transaction_undoes_no_write_to_its_hash_and_loses_none_of_its_own() {
     ] {
         let mut applied = 0;
         for at in 0..8 {
-            let mut c = Real::replica();
+            let [mut c, _] = Real::without_locks();
             c.script("SET k v => OK");
             let (written, replies) = mpsc::channel();
             c.interrupt(move |other, request| {

@@ -405,7 +405,7 @@ fn a_record_is_deleted_as_far_as_the_read_has_seen() {
     let mut c = Connection::new();
     c.run("SADD s a");
     c.node.state().seen = seen();
-    c.expect("DEL s", &Reply::Integer(1));
+    c.expect("DEL s s", &Reply::Integer(1));
     let last = c.node.state().submitted.pop().expect("a removal");
     assert_eq!((last.operation, last.floor), (Operation::Drop, seen()));
 }

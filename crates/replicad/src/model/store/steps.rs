@@ -4,7 +4,7 @@ use bytes::Bytes;
 use crdt::causal::CausalContext;
 use replica::api::{Floor, Mode};
 use replica::policies::register;
-use replica::{Level, Outcome, RequestError};
+use replica::{Level, NodeId, Outcome, RequestError};
 use std::sync::Arc;
 
 use super::{Allowance, ConflictPolicy, RecordProbe, Refusal, SHORT_BYTES, Share, Space};
@@ -54,9 +54,11 @@ pub struct StepRequest {
     /// An optional check of whether the key also has a counter, set or hash, which saves a separate
     /// read. It is ignored unless the steps operate on a string.
     pub probe: Option<RecordProbe>,
-    /// Whether `floor` comes from a read of the key's record at `level`. A replica then executes
-    /// steps on the record without reading it again, and so in the order of their arrival.
+    /// Whether `floor` comes from a read of the key at `level`. A replica then executes steps on the
+    /// record, or a lone delete of the string, without another read, and so in order of arrival.
     pub(crate) has_read: bool,
+    /// The other node that must execute the steps, if it matters which replica does.
+    pub(crate) coordinator: Option<NodeId>,
 }
 
 /// The reply to a [`StepRequest`].
@@ -216,6 +218,7 @@ impl StepRequest {
             allowance: Allowance::default(),
             probe: None,
             has_read: false,
+            coordinator: None,
         }
     }
 

@@ -4,16 +4,18 @@ use bytes::Bytes;
 use replica::api::RequestId;
 use replica::policies::register::Register;
 use replica::protocol::{Node, Now, Start};
-use replica::{ClockKind, Config, NodeId};
+use replica::{ClockKind, Config, NodeId, RequestError};
 use replica_runtime::host::{Admission, Keyspace, Machine as _, Signal};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use system_tests::mixed::{self, Failure, Outputs, Request, Response, Subject};
 
-use super::{Stepped, Traced, open};
+use super::{Stepped, Traced, World, open};
 use crate::backend::BoxFuture;
 use crate::commands::{self, Session, Shared, Started};
 use crate::limits::Limits;
+use crate::locks::{Batch, Environment, Locks, Seats, TICK_MS};
+use crate::model::lock;
 use crate::model::password::Queue;
 use crate::model::store::ConflictPolicy;
 use crate::resp::reply::Reply;
@@ -22,6 +24,25 @@ struct Server {
     backend: Arc<Stepped<Register>>,
     shared: Arc<Shared>,
     connections: Vec<(RequestId, BoxFuture<Response>)>,
+    /// When the timers of the locks run next.
+    tick_ms: u64,
+}
+
+enum Message {
+    Keyspace(Box<Traced<Register>>),
+    Locks(Batch),
+}
+
+impl Environment for Arc<Mutex<World<Register>>> {
+    fn now_ms(&self) -> u64 {
+        lock(self).now.elapsed_ms
+    }
+
+    fn seats(&self) -> Result<Seats, RequestError> {
+        Ok(lock(self).nodes[0].seats())
+    }
+
+    fn wake(&self) {}
 }
 
 impl Server {
@@ -33,9 +54,10 @@ impl Server {
             .min()
     }
 
-    /// Lets every command proceed, and returns whether one has made a new request to the node.
+    /// Lets every command proceed, and returns whether one has ended or has made a new request.
     fn poll_connections(&mut self, responses: &mut Vec<(RequestId, Response)>) -> bool {
         let before = self.backend.world().next_request;
+        let replied = responses.len();
         self.connections.retain_mut(|(id, connection)| {
             let mut context = Context::from_waker(Waker::noop());
             let Poll::Ready(response) = connection.as_mut().poll(&mut context) else {
@@ -44,27 +66,30 @@ impl Server {
             responses.push((*id, response));
             false
         });
-        self.backend.world().next_request > before
+        self.backend.world().next_request > before || responses.len() > replied
     }
 }
 
 impl Subject for Server {
     const HAS_TYPES: bool = true;
 
-    type Message = Traced<Register>;
+    type Message = Message;
 
     fn start(config: Config, start: Start, random: u64, now: Now) -> Self {
         let conflict = match config.clock {
             ClockKind::Lamport => ConflictPolicy::Lamport,
             _ => ConflictPolicy::Hybrid,
         };
+        let node = config.node;
         let nodes = vec![open(config, start, random, now)];
-        let backend = Stepped::with_nodes(conflict, Limits::default(), nodes, now);
+        let mut backend = Stepped::with_nodes(conflict, Limits::default(), nodes, now);
+        backend.locks = Locks::new(node, 0, Box::new(Arc::clone(&backend.world)));
         let backend = Arc::new(backend.with_stopped_clock());
         Self {
             shared: Arc::new(Shared::new(backend.clone(), None)),
             backend,
             connections: Vec::new(),
+            tick_ms: 0,
         }
     }
 
@@ -95,9 +120,15 @@ impl Subject for Server {
     }
 
     fn handle_message(&mut self, from: NodeId, message: Self::Message, now: Now) {
-        let node = &mut self.backend.world().nodes[0];
-        node.handle_message(from, message, Admission::at(now));
-        node.lead(now);
+        self.backend.world().now = now;
+        match message {
+            Message::Keyspace(message) => {
+                let node = &mut self.backend.world().nodes[0];
+                node.handle_message(from, *message, Admission::at(now));
+                node.lead(now);
+            }
+            Message::Locks(batch) => self.backend.locks.receive(from, batch),
+        }
     }
 
     fn poll(&mut self, now: Now) -> Outputs<Self::Message> {
@@ -105,15 +136,22 @@ impl Subject for Server {
         if self.deadline_ms().is_some_and(|due| due <= now.elapsed_ms) {
             self.backend.world().advance(0);
         }
+        if self.tick_ms <= now.elapsed_ms {
+            self.tick_ms = now.elapsed_ms + TICK_MS;
+            self.backend.locks.tick();
+        }
         let mut sent = self.backend.world().take_messages();
         let mut responses = Vec::new();
         while self.poll_connections(&mut responses) {
             sent.extend(self.backend.world().take_messages());
         }
+        let sent = (sent.into_iter()).map(|(_, to, it)| (to, Message::Keyspace(Box::new(it))));
+        let batches = self.backend.locks.take_batches().into_iter();
+        let batches = batches.map(|(to, batch)| (to, Message::Locks(batch)));
         Outputs {
-            messages: sent.into_iter().map(|(_, to, it)| (to, it)).collect(),
+            messages: sent.chain(batches).collect(),
             responses,
-            deadline_ms: self.deadline_ms(),
+            deadline_ms: self.deadline_ms().into_iter().chain([self.tick_ms]).min(),
         }
     }
 

@@ -549,8 +549,8 @@ fn messages_between_nodes_match_their_golden_bytes() {
     all.extend(of_all());
     all.extend(with_names());
     let messages: Vec<_> = all.iter().map(|(_, message)| message.clone()).collect();
-    // The last kinds serve the status page and scans, whose tests cover them.
-    check_all_kinds_but_last(&messages, 4);
+    // The last kinds serve the status page, scans and locks, whose tests cover them.
+    check_all_kinds_but_last(&messages, 5);
     let mut rows_of_all = rows(all);
     rows_of_all.extend(rows(of_strings::<MultiValue>("siblings")));
     let file = format!("wire-{}.txt", replica_runtime::cluster::WIRE_VERSION);
