@@ -7,7 +7,7 @@ use crdt::laws::{Choices, Generate as _, Script, check_document_script};
 use crdt::sequence::Unit;
 use crdt::undo::History;
 use crdt::view::{Observer, View as _};
-use crdt::{Crdt, Document, Json, List, ObjectId, OneOf, OrMap, RecordList, RecordMap};
+use crdt::{Crdt, Document, ObjectId, OneOf, OrJson, OrList, OrMap, RecordList, RecordMap};
 use crdt::{Register, RichText, Text, Value};
 
 /// The bytes of a frame before its payload.
@@ -30,8 +30,8 @@ enum Block {
 struct Book {
     blocks: RecordList<OneOf<Block>>,
     counts: OrMap<bool, crdt::Merged<crdt::counter::GCounter>>,
-    data: Json,
-    lists: OrMap<bool, List<Text>>,
+    data: OrJson,
+    lists: OrMap<bool, OrList<Text>>,
     records: RecordMap<bool, Text>,
     rich: OrMap<bool, RichText>,
     text: Text,

@@ -93,7 +93,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return unlessRefused(() => this.#readable.call<number>("resolve", [pointer, cursor])) ?? null;
   }
 
-  /** Replaces a range of a text. In `Json`, this creates a missing text. */
+  /** Replaces a range of a text. In `OrJson`, this creates a missing text. */
   splice(pointer: string, from: number, to: number, text = ""): void {
     this.#slot.edit(null, [pointer, from, to, text]);
   }

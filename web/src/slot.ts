@@ -63,7 +63,7 @@ export class Slot {
     const hasRecords =
       /^(RecordJson|Tree)$/.test(type) && this.call<string[]>("edits").includes("moveItem");
     if (hasRecords) this.jsonKind = "records";
-    else if (type === "Json") this.jsonKind = "json";
+    else if (type === "OrJson") this.jsonKind = "json";
     this.#linkVersion = this.link.version();
     this.#isPersistent = storage.isPersistent;
     this.saver = new Saver(this, storage.database, storage.copy, storage.error);
@@ -118,7 +118,7 @@ export class Slot {
     } finally {
       const patches = this.#publish(origin, redone);
       if (patches.length > 0 && (method === "step" || method === "amend")) {
-        // In `Json`, the edit of a missing text has the patch of the parent that it creates. A
+        // In `OrJson`, the edit of a missing text has the patch of the parent that it creates. A
         // user's own type can have any patches.
         const isOwnSplice = values[0] === null && !this.jsonKind;
         const edited = values[0] === null || values[0] === "setText" ? String(values[1]) : "";

@@ -26,7 +26,7 @@ export function documentType<Value = JsonValue, Edits = object>(
   return { name };
 }
 
-/** The edits of `Json`. Each takes a JSON Pointer, and changes nothing if it throws. */
+/** The edits of `OrJson`. Each takes a JSON Pointer, and changes nothing if it throws. */
 export interface JsonEdits {
   /** Writes only the parts of `value` that differ. Creates missing parents as objects. */
   set(pointer: string, value: unknown): void;
@@ -90,8 +90,8 @@ export interface RichTextEdits {
   format(from: number, to: number, key: string, value: JsonValue): void;
 }
 
-/** Rust's `crdt::Json`. A new document reads as `null`. */
-export const Json = documentType<JsonValue, JsonEdits>("Json");
+/** Rust's `crdt::OrJson`. A new document reads as `null`. */
+export const OrJson = documentType<JsonValue, JsonEdits>("OrJson");
 
 /** Rust's `crdt::RichText`. It reads as a Quill delta, and its text has the pointer `""`. */
 export const RichText = documentType<{ ops: DeltaOp[] }, RichTextEdits>("RichText");

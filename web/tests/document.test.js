@@ -122,7 +122,7 @@ test("two offline devices that fill one template get one copy of it", async () =
 });
 
 test("a template that Rust has frozen is the same one as that of fillTemplate", async () => {
-  // The result of `Doc::<Json>::freeze_template(&["tea"])`.
+  // The result of `Doc::<OrJson>::freeze_template(&["tea"])`.
   const frozen = Buffer.from(
     "4352445404601d000000f55341ed27981a243e114e1aa0de96b8fbed0407516417010051104511455016746561156eb1f44846",
     "hex",
@@ -164,7 +164,7 @@ test("bad arguments give a typed error, and change nothing", async () => {
       () => doc.on("typo", () => {}),
       () => doc.change(() => {}, "undo"),
       () => list.edit.remove("/items", 0),
-      () => client.document(app.Json, 7),
+      () => client.document(app.OrJson, 7),
       () => client.document(undefined, "x"),
       ...["Card", "default", "initSync", "CrdtDevice"].map(
         (it) => () => client.document(app.documentType(it), "x"),
@@ -293,10 +293,10 @@ test("a token function that fails is reported, and asked again", async () => {
 test("a wrong type, a limit and a closed handle give their codes", async () => {
   const page = await open(newName());
   const codes = await page.evaluate(async () => {
-    const wrong = await client.document(app.Json, "notes/wrong");
+    const wrong = await client.document(app.OrJson, "notes/wrong");
     const seen = [
       await app.codeOf(() => wrong.synced()),
-      await app.codeOf(() => client.document(app.Json, doc.name)),
+      await app.codeOf(() => client.document(app.OrJson, doc.name)),
       await app.codeOf(() => doc.setPresence("x".repeat(5000))),
       await app.codeOf(() => app.open(`notes/${"x".repeat(5000)}`)),
     ];

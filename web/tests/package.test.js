@@ -40,10 +40,10 @@ const files = {
     export const missing = () => list.value.items[0].title;`,
   "code.ts": `
     import { EditorView } from "codemirror";
-    import { Client, Json } from "crdt-client";
+    import { Client, OrJson } from "crdt-client";
     import { sharedText } from "crdt-client/codemirror";
     const client = await Client.open({ urls: [], token: "", storage: null });
-    new EditorView({ extensions: sharedText(await client.document(Json, "lists/a"), "/body") });`,
+    new EditorView({ extensions: sharedText(await client.document(OrJson, "lists/a"), "/body") });`,
   "core.ts": `
     import { Client, RichText } from "crdt-client/core";
     import * as wasm from "crdt-client/wasm/rich-text";
@@ -68,11 +68,11 @@ const files = {
     console.log(JSON.stringify({ written: written.value, read: read.value, codes }));
     await Promise.all([small.close(), full.close()]);`,
   "worker.js": `
-    import { Client, Json } from "crdt-client";
+    import { Client, OrJson } from "crdt-client";
     async function store() {
       const urls = ["${cluster.urls[0]}"];
       const client = await Client.open({ urls, token: "writer", storage: "worker" });
-      const list = await client.document(Json, "lists/worker");
+      const list = await client.document(OrJson, "lists/worker");
       list.edit.set("", 7);
       await Promise.all([list.stored(), list.savedLocally()]);
       return list.value;
@@ -80,10 +80,10 @@ const files = {
     const report = (error) => \`\${error.name} \${error.code}: \${error.message}\`;
     onmessage = async ({ source }) => source.postMessage(await store().catch(report));`,
   "node.js": `
-    import { Client, Json } from "crdt-client";
+    import { Client, OrJson } from "crdt-client";
     const urls = ["${cluster.urls[0]}"];
     const client = await Client.open({ urls, token: "writer", storage: "a" });
-    const list = await client.document(Json, "lists/node");
+    const list = await client.document(OrJson, "lists/node");
     list.edit.set("", 7);
     if (globalThis.WebSocket) await list.stored();
     console.log(JSON.stringify([list.value, list.status.stored, list.status.storageError.code]));
@@ -116,11 +116,11 @@ test("the examples and the declarations pass a strict type check", async () => {
 });
 
 for (const [module, type, name, template, absent] of [
-  ["rich-text", "RichText", "notes/small", "tea", "Json"],
-  ["json", "Json", "lists/small", ["tea"], "RecordJson"],
+  ["rich-text", "RichText", "notes/small", "tea", "OrJson"],
+  ["json", "OrJson", "lists/small", ["tea"], "RecordJson"],
   ["record-json", "RecordJson", "records/small", { name: "tea" }, "Tree"],
   ["tree", "Tree", "boards/small", [{ value: { name: "tea" } }], "RichText"],
-  ["tree", "RecordJson", "records/tree", { name: "tea" }, "Json"],
+  ["tree", "RecordJson", "records/tree", { name: "tea" }, "OrJson"],
 ]) {
   test(`the module ${module} syncs ${type} with the whole package, and lacks ${absent}`, async () => {
     const args = [`crdt-client/wasm/${module}`, type, name, JSON.stringify(template), absent];

@@ -242,7 +242,7 @@ test("forgetting an open document of the wrong type keeps the edits of the other
   const page = await open(name, { offline });
   await append(page, "a");
   const result = await page.evaluate(async () => {
-    const wrong = await client.document(app.Json, "notes/mistake");
+    const wrong = await client.document(app.OrJson, "notes/mistake");
     wrong.edit.set("", 1);
     await wrong.savedLocally();
     wrong.edit.set("", 2);

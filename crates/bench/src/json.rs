@@ -1,4 +1,4 @@
-//! Nested JSON documents in `Json`, dson, loro, yrs and automerge.
+//! Nested JSON documents in `OrJson`, dson, loro, yrs and automerge.
 
 mod documents;
 mod editing;

@@ -50,7 +50,7 @@ pub use tokio_rustls::rustls;
 ///
 /// JavaScript reads the type's [view](crdt::view), and calls `card.edit.rate(4)`.
 ///
-/// - `texts` is optional. It names the `Text`, `RichText`, `Json` and `RecordJson` fields that get
+/// - `texts` is optional. It names the `Text`, `RichText`, `OrJson` and `RecordJson` fields that get
 ///   `splice`, cursors and editors. Write `header.title` for a field of a nested struct.
 /// - An edit gets an [`Edit`](crdt::Edit), and then arguments that implement `Deserialize`. It can
 ///   use `?` on any error that implements `Display`. An error does not undo the changes that the
@@ -59,16 +59,16 @@ pub use tokio_rustls::rustls;
 ///
 /// If the struct is in another module, import its derived trait too, here `CardEdit`.
 ///
-/// Call the macro once for each type. `export_document!(Json)` adds one of the package's own types
+/// Call the macro once for each type. `export_document!(OrJson)` adds one of the package's own types
 /// to your module; the others are `RichText`, `RecordJson` and `Tree`. `web/README.md` has the
 /// build commands.
 #[cfg(feature = "web")]
 #[macro_export]
 macro_rules! export_document {
-    (Json) => {
+    (OrJson) => {
         const _: () = {
-            use $crate::{crdt::Json, web::serde_json::Value};
-            $crate::export_document!(@type Json [[]]
+            use $crate::{crdt::OrJson, web::serde_json::Value};
+            $crate::export_document!(@type OrJson [[]]
                 fn set(json, at: String, value: Value) { json.set(&*at, &value)? }
                 fn setText(json, at: String, text: String) { json.set_text(&*at, &text)? }
                 fn remove(json, at: String) { json.remove(&*at)? }

@@ -243,7 +243,7 @@ impl<'a> Input<'a> {
                 }
                 let known = [
                     "DotMap",
-                    "List",
+                    "OrList",
                     "OneOf",
                     "Optional",
                     "OrMap",

@@ -13,7 +13,7 @@
 //!
 //! - text, lists and trees in which an undo or `restore_version` has restored deleted characters
 //!   or earlier positions;
-//! - a `Json` value that is nested more than `MAX_JSON_DEPTH` (20) levels deep.
+//! - an `OrJson` value that is nested more than `MAX_JSON_DEPTH` (20) levels deep.
 //!
 //! The formats also have these limits:
 //!

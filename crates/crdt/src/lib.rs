@@ -86,12 +86,12 @@
 //! | ordered items | [`RecordList`] | a remove wins; moves never duplicate an item | [`sequence`] |
 //! | a set | [`AddWinsSet`] | an add wins over a remove | [`set`] |
 //! | items by key | [`RecordMap`] | a remove wins | [`map`] |
-//! | data without a schema | `RecordJson` | a remove wins | `Json` |
+//! | data without a schema | `RecordJson` | a remove wins | `OrJson` |
 //! | your own merge function, or any [`Lattice`] | `Merged` | your function combines them | |
 //!
 //! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
 //! needs only `Eq` and `Hash`). The order gives equal states the same encoding and breaks every
-//! tie. `f64` and `serde_json::Value` do not implement `Ord`; use [`Float`] and `Json` instead.
+//! tie. `f64` and `serde_json::Value` do not implement `Ord`; use [`Float`] and `OrJson` instead.
 //! Your own enum or struct needs `#[derive(Value)]`, and `encoding::Cbor` wraps any serde type.
 //!
 //! # How it works
@@ -123,7 +123,7 @@
 //! | `store` | the module `store`, with the map of a replicated key-value store |
 //! | `documents` | `laws`, `postcard`, `Document`, `Merged`, and text, lists and trees in `sequence` |
 //! | `getrandom` | `documents`, and constructors of `Document` that choose their own random IDs |
-//! | `json` | `documents`, the handle `Doc`, the types `RecordJson`, `Json` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
+//! | `json` | `documents`, the handle `Doc`, the types `RecordJson`, `OrJson` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
 //! | `cluster` | `documents`, and the sync protocol that `crdt-client` and `replica-runtime` drive |
 //! | `std` | `SystemTime` as a value; serde refuses times before 1970 |
 //! | `uuid` | `serde`, and `Uuid` as a value, key or element |
@@ -220,7 +220,7 @@ pub use self::{
         Causal, CausalContext, CausalReplica, Crdt, Dot, Edit, ObjectId, ReplicaId, VersionVector,
     },
     clock::{HybridClock, LamportClock, Timestamp},
-    counter::{Counter, PnCounter, ResettableCounter},
+    counter::{PnCounter, ResettableCounter, TotalWinsCounter},
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,
     lattice::{Difference, Lattice, Max, Min},
@@ -237,7 +237,7 @@ pub use self::encoding::{EnvelopeError, decode, encode};
 #[doc(inline)]
 pub use self::{
     doc::Doc,
-    json::{Json, RecordJson},
+    json::{OrJson, RecordJson},
     sequence::RichText,
 };
 #[cfg(feature = "documents")]
@@ -245,7 +245,7 @@ pub use self::{
 pub use self::{
     document::Document,
     merged::{Merge, Merged},
-    sequence::{List, RecordList, Text, Tree},
+    sequence::{OrList, RecordList, Text, Tree},
 };
 #[cfg(all(feature = "derive", not(feature = "documents")))]
 #[doc(hidden)]

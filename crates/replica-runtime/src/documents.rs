@@ -34,13 +34,13 @@ const MIN_CELL_BYTES: usize = 256 << 10;
 /// `Node::sync_server` lets devices, such as browsers, edit the documents too, also offline.
 ///
 /// ```
-/// use crdt::{Counter, Crdt, Text}; // with the feature `derive`
+/// use crdt::{TotalWinsCounter, Crdt, Text}; // with the feature `derive`
 /// use replica_runtime::{Documents, testing::Cluster};
 ///
 /// #[derive(Crdt)]
 /// struct Note {
 ///     body: Text,
-///     likes: Counter,
+///     likes: TotalWinsCounter,
 /// }
 ///
 /// #[tokio::main]

@@ -1,7 +1,7 @@
 //! Derived structs, lists and text as the values of a replicated store.
 
 use bytes::Bytes;
-use crdt::{Causal, Counter, Crdt, Edit, List, Register, Text};
+use crdt::{Causal, Crdt, Edit, OrList, Register, Text, TotalWinsCounter};
 use rand::RngExt as _;
 use replica::sim::{SimConfig, Simulation};
 use replica::{CausalValue, CausalWrite, Command, Config, Level, NodeId, Outcome, Request};
@@ -13,9 +13,9 @@ const KEY: Bytes = Bytes::from_static(b"board");
 
 #[derive(Crdt)]
 struct Board {
-    cards: List<Register<char>>,
+    cards: OrList<Register<char>>,
     notes: Text,
-    votes: Counter,
+    votes: TotalWinsCounter,
 }
 
 /// Records a unique mark in every field, and changes earlier data too.

@@ -1,7 +1,7 @@
 //! Devices with two versions of a struct, in the simulator.
 
 use crdt::laws::{Choices, Generate, Sample};
-use crdt::{Counter, Crdt, Edit, OrMap, Text, Unknown};
+use crdt::{Crdt, Edit, OrMap, Text, TotalWinsCounter, Unknown};
 use replica::sim::DocumentTest;
 
 #[derive(Crdt)]
@@ -17,7 +17,7 @@ struct Card {
     #[crdt(added)]
     notes: Text,
     #[crdt(added)]
-    votes: Counter,
+    votes: TotalWinsCounter,
     rest: Unknown,
 }
 

@@ -15,7 +15,7 @@ import { playHistory } from "./histories.js";
 
 const TYPES = {
   notes: crdt.RichText,
-  lists: crdt.Json,
+  lists: crdt.OrJson,
   records: crdt.recordJson(),
   boards: crdt.tree(),
   cards: crdt.documentType("Card"),

@@ -5,7 +5,7 @@
 
 use automerge::transaction::Transactable;
 use automerge::{AutoCommit, AutoSerde, ReadDoc, hydrate};
-use crdt::Json;
+use crdt::OrJson;
 use dson::crdts::mvreg::MvRegValue;
 use dson::crdts::snapshot::ToValue;
 use dson::crdts::{NoExtensionTypes, Value as DsonValue};
@@ -55,13 +55,13 @@ fn integer(value: &Value) -> i64 {
     value.as_i64().expect("other scalars are integers")
 }
 
-pub type Ours = crdt::Document<Json>;
+pub type Ours = crdt::Document<OrJson>;
 
 impl Document for Ours {
     const SIDE: Side = Side::Ours;
 
     fn build(value: &Value) -> Self {
-        let mut replica = empty::<Json>();
+        let mut replica = empty::<OrJson>();
         replica.change(|json| json.set("", value).expect("the root can be set"));
         replica
     }
@@ -94,7 +94,7 @@ impl Document for Ours {
     }
 
     fn value(&self) -> Value {
-        Json::to_value(self)
+        OrJson::to_value(self)
     }
 }
 

@@ -7,7 +7,7 @@
 mod card;
 
 use crdt::view::View;
-use crdt::{Edit, Json, RecordJson, RichText, Tree};
+use crdt::{Edit, OrJson, RecordJson, RichText, Tree};
 use crdt_client::{Client, DocumentType};
 use replica_runtime::sync::{Access, AccessRequest};
 use replica_runtime::{Documents, Node};
@@ -52,7 +52,7 @@ async fn node(dir: &str, id: u32, address: &str, origin: &str, peers: &[&str]) -
     let node: Node<Documents> = node.start().await?;
     let server = (node.sync_server(authorise).allow_origin(origin))
         .documents::<RichText>("notes/")
-        .documents::<Json>("lists/")
+        .documents::<OrJson>("lists/")
         .documents::<RecordJson>("records/")
         .documents::<Tree<RecordJson>>("boards/")
         .documents::<Card>("cards/");

@@ -1,6 +1,6 @@
 //! The values that contain texts for an editor.
 
-use crdt::{CausalReplica, Edit, Json, ObjectId, ReplicaId, RichText, Text};
+use crdt::{CausalReplica, Edit, ObjectId, OrJson, ReplicaId, RichText, Text};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -40,7 +40,7 @@ impl Texts for RichText {
 
 /// The first splice turns a missing value, `null` or `""` into a text. Another plain string can
 /// only be read: two devices that converted it at once would each add a copy.
-impl Texts for Json {
+impl Texts for OrJson {
     fn text_at(&self, pointer: &str) -> Option<Cow<'_, Text>> {
         if let Some(text) = self.text(pointer) {
             return Some(Cow::Borrowed(text));
@@ -66,7 +66,7 @@ pub(super) fn text_of(plain: &str) -> Text {
     scratch.change(|it| it.push_str(plain)).store().clone()
 }
 
-fn plain_string(json: &Json, pointer: &str) -> Option<String> {
+fn plain_string(json: &OrJson, pointer: &str) -> Option<String> {
     match json.get(pointer).unwrap_or_default() {
         Value::Null => Some(String::new()),
         Value::String(plain) => Some(plain),

@@ -3,7 +3,7 @@
 use crdt::causal::Digest;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Entry, Syncable as _, ToDevice, ToNode, object_id};
-use crdt::{Document, Edit, Json, RichText, Text};
+use crdt::{Document, Edit, OrJson, RichText, Text};
 use futures_util::SinkExt as _;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ pub(crate) enum Kind {
     Embed,
     /// One change with 85,000 JSON records.
     Records,
-    /// A reader opens a `Json` of 1 MB again and again.
+    /// A reader opens an `OrJson` of 1 MB again and again.
     Reopening,
     /// A socket without a token sends pings, and reads nothing.
     Pings,
@@ -74,7 +74,7 @@ impl Inputs {
         let records = |count: usize| {
             let record = |id| json!({"id": id, "done": false, "title": "tea"});
             let records = Value::from_iter((0..count / DIVISOR).map(record));
-            change::<Json>(|it| it.set("", &records).unwrap())
+            change::<OrJson>(|it| it.set("", &records).unwrap())
         };
         let replicas = (1..=1_000_000 / DIVISOR).map(|replica| json!([replica, [1]]));
         let digest = json!({"live": [], "context": Value::from_iter(replicas)});
@@ -93,7 +93,7 @@ impl Inputs {
             large.len()
         );
         let mut socket = Socket::connect(address).await?;
-        socket.open::<Json>(LARGE_DOCUMENT, "write").await?;
+        socket.open::<OrJson>(LARGE_DOCUMENT, "write").await?;
         assert_eq!(socket.ask(&large).await?, ToDevice::Stored(1));
         Ok(inputs)
     }
@@ -133,10 +133,10 @@ impl Inputs {
                 }
                 Kind::Records => {
                     let name = format!("json/{client}");
-                    socket.open::<Json>(&name, "write").await?;
+                    socket.open::<OrJson>(&name, "write").await?;
                     socket.ask(&self.records).await?;
                 }
-                Kind::Reopening => socket.open::<Json>(LARGE_DOCUMENT, "read").await?,
+                Kind::Reopening => socket.open::<OrJson>(LARGE_DOCUMENT, "read").await?,
                 Kind::Pings => {
                     let ping = Message::Ping(vec![0; 125].into());
                     socket.frames.send(ping).await?;

@@ -1,6 +1,6 @@
 //! Node processes with a sync server, a memory limit and the usual limit on open files.
 
-use crdt::{Json, RichText, Text};
+use crdt::{OrJson, RichText, Text};
 use replica_runtime::net::listen;
 use replica_runtime::sync::{Access, AccessRequest};
 use replica_runtime::{Documents, Node};
@@ -137,7 +137,7 @@ pub(crate) async fn run_node() -> TestResult {
         _ => Access::Denied,
     };
     let server = node.sync_server(authorise).documents::<Text>("text/");
-    let server = server.documents::<Json>("json/");
+    let server = server.documents::<OrJson>("json/");
     let listener = listen((Ipv4Addr::LOCALHOST, 0)).await?;
     println!("{}", listener.local_addr()?);
     tokio::spawn(server.documents::<RichText>("rich/").serve(listener));

@@ -364,7 +364,7 @@ async fn forgotten_copy_of_the_wrong_type_frees_its_name_and_spares_the_others()
         laptop.edit(name, "!").await?;
     }
     let client = laptop.start().await?;
-    let wrong = client.document::<crdt::Json>(NAME).await?;
+    let wrong = client.document::<crdt::OrJson>(NAME).await?;
     wrong.change(|it| it.set("", &page("").into()))?;
     wrong.saved_locally().bounded().await?;
     assert_matches!(client.forget(NAME).await, Err(Error::InUse(_)));

@@ -4,7 +4,7 @@ use crdt::causal::Digest;
 use crdt::document::cluster::internal::{Syncable as _, ToDevice, ToNode};
 use crdt::sequence::Expand;
 use crdt::view::View as _;
-use crdt::{Crdt, Edit, Json, OneOf, OrMap, RecordJson, RecordList, RichText, Text, Tree};
+use crdt::{Crdt, Edit, OneOf, OrJson, OrMap, RecordJson, RecordList, RichText, Text, Tree};
 use crdt_client::SyncError;
 use replica_runtime::Error;
 use serde_json::json;
@@ -85,7 +85,7 @@ async fn document_at_its_history_limit_is_copied_and_an_offline_device_is_told()
 
 #[derive(Crdt)]
 enum Block {
-    Data(Json),
+    Data(OrJson),
 }
 
 #[derive(Crdt)]

@@ -2,7 +2,7 @@
 
 use crdt::document::cluster::internal::ToDevice;
 use crdt::view::View as _;
-use crdt::{Document, Json};
+use crdt::{Document, OrJson};
 use crdt_client::{Client, Error, SharedDocument, SyncError, Token};
 use serde_json::json;
 use std::future::Ready;
@@ -99,7 +99,7 @@ async fn template_of_a_forbidden_or_deleted_note_is_no_unconfirmed_edit() -> Tes
 
 #[test]
 fn template_with_a_whole_float_is_the_one_that_javascript_writes() -> TestResult {
-    let mut document = Document::<Json>::new()?;
+    let mut document = Document::<OrJson>::new()?;
     document.fill_template(&json!({"items": [1.0, 0.5, 1e18]}))?;
     document.fill_template(&json!({"items": [1, 0.5, 10_u64.pow(18)]}))?;
     assert_eq!(
@@ -126,10 +126,10 @@ fn released_templates() -> [(&'static [u8], serde_json::Value); 2] {
 #[tokio::test]
 async fn template_that_the_last_release_stored_is_not_added_again() -> TestResult {
     let cluster = cluster(1).await;
-    let url = Endpoint::start(server(cluster.node(1)).documents::<Json>("json/")).url;
+    let url = Endpoint::start(server(cluster.node(1)).documents::<OrJson>("json/")).url;
     for (index, (file, template)) in released_templates().into_iter().enumerate() {
         let name = format!("json/{index}");
-        let released = Document::<Json>::open(file)?;
+        let released = Document::<OrJson>::open(file)?;
         let expected = released.to_json()?;
         let old = client(&url, "write").await.document(&name).await?;
         old.update(|document| *document = released);
@@ -138,13 +138,14 @@ async fn template_that_the_last_release_stored_is_not_added_again() -> TestResul
 
         // A new device fills in its template before it has seen the cluster's.
         let network = Proxy::offline();
-        let new: SharedDocument<Json> = client(&network.url, "write").await.document(&name).await?;
+        let new: SharedDocument<OrJson> =
+            client(&network.url, "write").await.document(&name).await?;
         new.update(|document| document.fill_template(&template))?;
         network.lead_to(&Endpoint::start(
-            server(cluster.node(1)).documents::<Json>(""),
+            server(cluster.node(1)).documents::<OrJson>(""),
         ));
         new.stored().bounded().await?;
-        let stored = cluster.node(1).document::<Json>(name);
+        let stored = cluster.node(1).document::<OrJson>(name);
         stored.fill_template(&template).await?;
         assert_eq!(stored.read(|it| it.to_json()).await??, expected);
         assert_eq!(new.read(|it| it.to_json())?, expected);

@@ -1,7 +1,7 @@
 //! Documents in the code of a server.
 
 use crdt::causal::DotStore as _;
-use crdt::{Json, Text};
+use crdt::{OrJson, Text};
 use crdt_client::SyncError;
 use futures_util::future::try_join_all;
 use replica_runtime::sync::Access;
@@ -186,17 +186,20 @@ async fn change_that_loses_its_quorum_after_the_closure_is_unconfirmed() {
 #[tokio::test]
 async fn template_of_server_code_and_of_a_device_applies_once() -> TestResult {
     let cluster = small_cluster().await;
-    let list = cluster.node(1).document::<Json>("list");
+    let list = cluster.node(1).document::<OrJson>("list");
     let refused = list.fill_template(&letters(2 * LIMIT_BYTES)).await;
     assert_matches!(refused, Err(Error::Document(SyncError::TooLarge { .. })));
     let expected = json!({"zooms": [1, 1.5, u64::MAX]});
     list.fill_template(&expected).await?;
-    assert_eq!(list.read(Json::to_value).await?, expected);
-    let url = Endpoint::start(server(cluster.node(1)).documents::<Json>("list")).url;
-    let copy = client(&url, "write").await.document::<Json>("list").await?;
+    assert_eq!(list.read(OrJson::to_value).await?, expected);
+    let url = Endpoint::start(server(cluster.node(1)).documents::<OrJson>("list")).url;
+    let copy = client(&url, "write")
+        .await
+        .document::<OrJson>("list")
+        .await?;
     copy.update(|it| it.fill_template(&expected))?;
     copy.stored().bounded().await?;
-    assert_eq!(list.read(Json::to_value).await?, expected);
+    assert_eq!(list.read(OrJson::to_value).await?, expected);
     Ok(())
 }
 

@@ -6,7 +6,7 @@ mod machines;
 mod network;
 
 use crdt::document::cluster::internal::{Bytes, Operation, Reply};
-use crdt::{AddWinsSet, Crdt, Json, RichText, Text, Tree};
+use crdt::{AddWinsSet, Crdt, OrJson, RichText, Text, Tree};
 use crdt_client::{Client, SharedDocument, SyncError, Token};
 use replica_runtime::replica::Command;
 use replica_runtime::replica::api::Mode;
@@ -51,7 +51,7 @@ pub(crate) struct RichNote {
     pub(crate) tags: AddWinsSet<String>,
     pub(crate) outline: Tree<Text>,
     pub(crate) summary: RichText,
-    pub(crate) settings: Json,
+    pub(crate) settings: OrJson,
 }
 
 macro_rules! assert_matches {

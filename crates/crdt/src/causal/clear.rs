@@ -15,9 +15,9 @@ use crate::causal::{CausalContext, Cell, DotSet, DotStore, Edit};
 /// ```
 /// use crdt::causal::Clear;
 /// use crdt::causal::CausalContext;
-/// use crdt::{AddWinsSet, CausalReplica, Counter, ObjectId, ReplicaId};
+/// use crdt::{AddWinsSet, CausalReplica, TotalWinsCounter, ObjectId, ReplicaId};
 ///
-/// let mut a = CausalReplica::<(Counter, AddWinsSet<u8>)>::new(ObjectId(1), ReplicaId(1));
+/// let mut a = CausalReplica::<(TotalWinsCounter, AddWinsSet<u8>)>::new(ObjectId(1), ReplicaId(1));
 /// let _delta = a.change(|record| record.second().add(7));
 /// let _delta = a.change(|record| Clear::clear_except(record, &CausalContext::default()));
 /// assert!(!a.has_value());

@@ -18,7 +18,7 @@ use crate::causal::search::has_any;
     note = "for a `Lattice` or your own merge function, use `Merged<T>`, where `T` implements `Serialize`, `Deserialize`, and `Lattice` or `Merge`",
     note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
     note = "for a counter use `ResettableCounter`, for editable text `Text`, and for a float `Register<Float>`",
-    note = "for a collection use `List<T>`, `AddWinsSet<T>` or `OrMap<K, V>`",
+    note = "for a collection use `RecordList<T>`, `AddWinsSet<T>` or `OrMap<K, V>`",
     note = "for your own struct, add `#[derive(Crdt)]`; for such an enum use `OneOf<E>`, and instead of `Option` use `Optional<T>`"
 )]
 pub trait Crdt: Cell {

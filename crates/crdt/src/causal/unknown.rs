@@ -26,7 +26,7 @@ pub(crate) const ADDED: char = ':';
 /// them. They are removed with their struct, and return with an undo. An enum needs no such field.
 ///
 /// ```
-/// use crdt::{Counter, Crdt, Doc, Text, Unknown};
+/// use crdt::{TotalWinsCounter, Crdt, Doc, Text, Unknown};
 ///
 /// #[derive(Crdt)]
 /// #[crdt(rename = "Card")]
@@ -39,7 +39,7 @@ pub(crate) const ADDED: char = ':';
 /// struct Card {
 ///     title: Text,
 ///     #[crdt(added)]
-///     votes: Counter,
+///     votes: TotalWinsCounter,
 ///     rest: Unknown,
 /// }
 ///

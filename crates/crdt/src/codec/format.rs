@@ -8,7 +8,7 @@
 #[non_exhaustive]
 pub enum Format {
     /// Version 4 of the envelope, which writes each replica ID and each short key only once. It
-    /// lets `Json` nest 128 levels deep.
+    /// lets `OrJson` nest 128 levels deep.
     #[default]
     Compact,
 }

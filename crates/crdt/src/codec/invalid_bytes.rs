@@ -67,7 +67,7 @@ pub enum InvalidBytes {
     /// of key ranges overlap the context common to all keys, or are not in normal form.
     #[error("the causal contexts of the map's key ranges are not in normal form")]
     Exceptions,
-    /// The events of a [`Text`](crate::Text) or [`List`](crate::List) are malformed. The field
+    /// The events of a [`Text`](crate::Text) or [`OrList`](crate::OrList) are malformed. The field
     /// gives the cause.
     #[error("malformed text or list: {0}")]
     Sequence(&'static str),

@@ -10,8 +10,8 @@ use core::fmt;
 use crate::causal::contents::debug_with_contents;
 use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
 
-/// A counter for a field of a struct, a value of a map or an item of a list. Its size does not
-/// depend on the number of increments.
+/// A counter in which a writer's whole total wins over a reset that is concurrent with one of its
+/// increments. In return, its size does not depend on the number of increments.
 ///
 /// Each writer keeps one running total, and the value is the sum of the totals. A reset, like the
 /// removal of the counter from its container, discards the totals that it has observed. A writer
@@ -39,12 +39,12 @@ use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
 ///
 /// | Type | Reset concurrent with an increment | Can be removed | Size grows with |
 /// |---|---|---|---|
-/// | `Counter` | the writer's whole total survives | yes | the writers |
+/// | `TotalWinsCounter` | the writer's whole total survives | yes | the writers |
 /// | [`ResettableCounter`](crate::ResettableCounter) | only the increment survives | yes | the increments, unless they are equal and consecutive |
 /// | [`RunningTotalCounter`](crate::counter::RunningTotalCounter) | only the increment survives | no | the writers, multiplied by the writers that have reset it |
 ///
 /// Use `ResettableCounter` in an application's document, where no undo or restore makes it count an
-/// increment twice. For counts that a program makes in large numbers, use `Counter`, or
+/// increment twice. For counts that a program makes in large numbers, use `TotalWinsCounter`, or
 /// `RunningTotalCounter` if resets race with increments and must be exact.
 ///
 /// # Details
@@ -60,11 +60,11 @@ use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
 /// a writer's second increment since a reset adds a derived ID of about 20 bytes to the document.
 ///
 /// ```
-/// use crdt::{Counter, Doc};
+/// use crdt::{TotalWinsCounter, Doc};
 ///
-/// let mut a = Doc::<Counter>::new()?;
+/// let mut a = Doc::<TotalWinsCounter>::new()?;
 /// a.change(|votes| votes.add(4));
-/// let mut b = Doc::<Counter>::open(&a.save()?)?;
+/// let mut b = Doc::<TotalWinsCounter>::open(&a.save()?)?;
 /// b.change(|votes| votes.add(10));
 /// assert_eq!(b.value(), 14);
 /// // B resets the counter while A concurrently increments it.
@@ -87,11 +87,11 @@ use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
     derive(serde::Serialize, serde::Deserialize),
     serde(transparent)
 )]
-pub struct Counter {
+pub struct TotalWinsCounter {
     totals: DotFun<Total>,
 }
 
-debug_with_contents!(Counter, totals, |this, f| this.value().fmt(f));
+debug_with_contents!(TotalWinsCounter, totals, |this, f| this.value().fmt(f));
 
 /// One writer's total, `low + high * 2^64`. A total that fits an `i64` has a `high` of zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -112,7 +112,7 @@ impl Total {
     }
 }
 
-impl Counter {
+impl TotalWinsCounter {
     /// Returns the sum of the writers' totals.
     ///
     /// The sum cannot overflow with fewer than 2^64 increments. Only a forged state can exceed the
@@ -130,7 +130,7 @@ impl Counter {
     }
 }
 
-impl Edit<'_, Counter> {
+impl Edit<'_, TotalWinsCounter> {
     /// Adds `amount`, which may be negative. Adding zero does nothing.
     #[doc(alias("increment", "decrement"))]
     pub fn add(&mut self, amount: i64) {
@@ -175,9 +175,9 @@ impl Edit<'_, Counter> {
     }
 }
 
-forward_store!([] Counter, totals);
+forward_store!([] TotalWinsCounter, totals);
 
-impl Cell for Counter {
+impl Cell for TotalWinsCounter {
     forward_store!(cell to totals);
 
     /// Returns `true` if the counter has totals, even if they sum to zero.
@@ -186,11 +186,11 @@ impl Cell for Counter {
     }
 }
 
-impl Clear for Counter {}
+impl Clear for TotalWinsCounter {}
 
-impl Crdt for Counter {}
+impl Crdt for TotalWinsCounter {}
 
-impl fmt::Display for Counter {
+impl fmt::Display for TotalWinsCounter {
     /// Formats the counter's value as a plain number.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value().fmt(f)

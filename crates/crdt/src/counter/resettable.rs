@@ -62,7 +62,7 @@ use run::{Run, Runs, overlaps};
 /// ```
 ///
 /// **When not to use it.** For millions of increments that alternate with other changes, because
-/// each starts a new run. Use [`Counter`](crate::Counter) there, or
+/// each starts a new run. Use [`TotalWinsCounter`](crate::TotalWinsCounter) there, or
 /// [`RunningTotalCounter`](crate::counter::RunningTotalCounter) for exact resets.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7. The

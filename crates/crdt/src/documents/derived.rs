@@ -55,7 +55,7 @@ pub trait StructVisitor<S> {
     note = "for a `Lattice` or your own merge function, use `Merged<T>`, where `T` implements `Serialize`, `Deserialize`, and `Lattice` or `Merge`",
     note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
     note = "for a counter, or instead of `PnCounter`, use `ResettableCounter`; for editable text use `Text`; for a float use `Register<Float>`",
-    note = "for a collection use `List<V>`, `AddWinsSet<T>` or `OrMap<K, V>`, where `V` is a CRDT and `K` implements `Ord`, `Hash` and `Display`",
+    note = "for a collection use `RecordList<V>`, `AddWinsSet<T>` or `OrMap<K, V>`, where `V` is a CRDT and `K` implements `Ord`, `Hash` and `Display`",
     note = "for your own struct, add `#[derive(Crdt)]`; for such an enum use `OneOf<E>`, and instead of `Option` use `Optional<T>`"
 )]
 pub trait CrdtField: Crdt {}

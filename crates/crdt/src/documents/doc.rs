@@ -326,7 +326,7 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     ///
     /// In JSON, a new string is a text if its field is one in the other items of its array. An enum
     /// with `#[serde(tag)]` merges field by field, so give its fields defaults. Any other enum with
-    /// fields needs a `RecordJson`, because a `Json` keeps both of two concurrent variants.
+    /// fields needs a `RecordJson`, because an `OrJson` keeps both of two concurrent variants.
     ///
     /// ```
     /// use crdt::{Crdt, Doc, RecordList, Register, Text};

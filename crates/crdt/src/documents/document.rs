@@ -59,7 +59,7 @@
 //! | editable text | [`Text`](crate::Text) | all apply |
 //! | text with formats | `RichText` | all apply; of two values for one format, one wins |
 //! | folders or an outline | [`Tree`](crate::Tree) | moves never duplicate a node or form a cycle |
-//! | ordered items | [`List`](crate::List) | all apply; moves never duplicate an item |
+//! | ordered items | [`RecordList`](crate::RecordList) | a remove wins; moves never duplicate an item |
 //! | a set | [`AddWinsSet`](crate::AddWinsSet) | an add wins over a remove |
 //! | items by key | [`OrMap`](crate::OrMap) | a remove keeps the edits that it did not observe |
 //! | a record | another derived struct | each field merges separately |

@@ -1,4 +1,4 @@
-//! Schemaless documents, [`RecordJson`] and [`Json`], and the [`Pointer`]s into them.
+//! Schemaless documents, [`RecordJson`] and [`OrJson`], and the [`Pointer`]s into them.
 
 mod assign;
 mod edit;
@@ -29,7 +29,7 @@ use crate::causal::path::escape;
 use crate::sequence::Text;
 use node::{Head, Node};
 
-/// The maximum nesting depth of a [`Json`] document: the number of keys and array indices on the
+/// The maximum nesting depth of an [`OrJson`] document: the number of keys and array indices on the
 /// path from the root to a value.
 ///
 /// The limit bounds recursion. It also keeps the serialised state within
@@ -48,11 +48,11 @@ const fn max_depth(is_compact: bool) -> usize {
 /// A JSON document in which an edit wins over a concurrent removal. A removed object can therefore
 /// return with only one of its fields. For application data, prefer [`RecordJson`].
 ///
-/// Objects merge by key like an [`OrMap`](crate::OrMap), arrays merge like a [`List`](crate::List),
+/// Objects merge by key like an [`OrMap`](crate::OrMap), arrays merge like an [`OrList`](crate::OrList),
 /// and the other values are last-writer-wins [`Register`](crate::Register)s. A string is replaced
 /// as a whole, unless `set_text` has made it a [`Text`]. A new document reads as `null`.
 ///
-/// Write with the methods of [`Edit<Json>`](crate::Edit): `set`, `remove`, `insert`, `push`,
+/// Write with the methods of [`Edit<OrJson>`](crate::Edit): `set`, `remove`, `insert`, `push`,
 /// `move_item`, `set_keyed`, `replace`, `set_text` and `splice`. Each takes a [`Pointer`], and
 /// changes nothing if it fails.
 ///
@@ -75,12 +75,12 @@ const fn max_depth(is_compact: bool) -> usize {
 /// list update per step of its pointer, plus a comparison of the new value with the old one.
 ///
 /// ```
-/// use crdt::{Doc, Json};
+/// use crdt::{Doc, OrJson};
 /// use serde_json::json;
 ///
-/// let mut a = Doc::<Json>::new()?;
+/// let mut a = Doc::<OrJson>::new()?;
 /// a.change(|card| card.set("", &json!({"title": "Tea", "tags": ["hot"]})))?;
-/// let mut b = Doc::<Json>::open(&a.save()?)?;
+/// let mut b = Doc::<OrJson>::open(&a.save()?)?;
 /// a.change(|card| card.set("/title", &json!("Green tea")))?;
 /// a.change(|card| card.push("/tags", &json!("green")))?;
 /// b.change(|card| card.set("/title", &json!(7)))?;
@@ -103,13 +103,13 @@ const fn max_depth(is_compact: bool) -> usize {
 ///
 /// Source: Kleppmann, Beresford, *A Conflict-Free Replicated JSON Datatype*, 2017.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
-pub struct Json {
+pub struct OrJson {
     root: Node,
 }
 
-debug_with_contents!(Json, root, |this, f| fmt::Display::fmt(this, f));
+debug_with_contents!(OrJson, root, |this, f| fmt::Display::fmt(this, f));
 
-/// Different values that were written concurrently to one place of a [`Json`] document.
+/// Different values that were written concurrently to one place of an [`OrJson`] document.
 ///
 /// To resolve the conflict, `set` the pointer to any value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -121,7 +121,7 @@ pub struct Conflict {
     pub values: Vec<Value>,
 }
 
-impl Json {
+impl OrJson {
     /// Returns the whole document, with the winner of each conflict.
     pub fn to_value(&self) -> Value {
         self.root.to_value()
@@ -183,13 +183,13 @@ fn collect_conflicts(node: &Node, pointer: &mut String, conflicts: &mut Vec<Conf
     }
 }
 
-impl From<&Json> for Value {
-    fn from(json: &Json) -> Self {
+impl From<&OrJson> for Value {
+    fn from(json: &OrJson) -> Self {
         json.to_value()
     }
 }
 
-impl fmt::Display for Json {
+impl fmt::Display for OrJson {
     /// Formats the document as JSON text. `{:#}` indents it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_value().fmt(f)

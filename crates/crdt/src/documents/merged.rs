@@ -107,7 +107,7 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 /// | Concurrent operations | Outcome |
 /// |---|---|
 /// | two edits | the merge of their values |
-/// | `update`, and `clear` or the removal of an entry of an `OrMap` or `List` | the edit's whole value stays |
+/// | `update`, and `clear` or the removal of an entry of an `OrMap` or `OrList` | the edit's whole value stays |
 /// | a delta edit, and such a removal | the delta stays, with any earlier values that the edit has folded into it |
 ///
 /// **Order and join.** `update` replaces the stored values with one, and a delta edit adds one. A
@@ -115,7 +115,7 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 ///
 /// **Undo.** Edits are not undone, because the value only grows. That includes the first edit under
 /// a key of an `OrMap`. Undo reverts `clear`, and the removal or creation of a record around the
-/// field. In an `OrMap` or `List`, the undo of a creation leaves a field that another user has
+/// field. In an `OrMap` or `OrList`, the undo of a creation leaves a field that another user has
 /// edited.
 ///
 /// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field

@@ -1,4 +1,4 @@
-//! Ordered collections: [`Text`], `RichText`, [`List`], [`RecordList`] and [`Tree`].
+//! Ordered collections: [`Text`], `RichText`, [`OrList`], [`RecordList`] and [`Tree`].
 //!
 //! These types order their elements with Fugue (Weidner and Kleppmann, *The Art of the Fugue:
 //! Minimizing Interleaving in Collaborative Text Editing*, 2023). Every position is a node of a
@@ -48,7 +48,7 @@ mod wire;
 
 pub use crate::traits::Unit;
 pub use cursor::{Bias, Cursor};
-pub use list::List;
+pub use list::OrList;
 pub use position::PositionError;
 pub use record_list::RecordList;
 #[cfg(feature = "json")]

@@ -41,7 +41,7 @@
 //! | removed an item or entry | restores it with its ID, and with the content that others added concurrently |
 //! | edited an item or entry | does nothing if the item or entry has been removed |
 //! | created a record in a `RecordList`, [`Tree`](crate::Tree), `RecordMap` or `Optional` | removes the record with all edits; if another user created it too, removes only the step's content |
-//! | created a value in a `List`, `OrMap` or `Json` | removes the step's content, and the value if it is then empty |
+//! | created a value in an `OrList`, `OrMap` or `OrJson` | removes the step's content, and the value if it is then empty |
 //!
 //! [`Doc::undo`](crate::Doc::undo) skips a step that has no effect left on the [view](crate::view),
 //! with two exceptions. In both, the step is used up and the undo ends:
@@ -49,7 +49,7 @@
 //! - Another user has already brought back what the step removed.
 //! - The step created a record or variant that has other users' content, and that stays. It stays
 //!   if the undo has skipped a step to get there. Outside lists and trees, it also stays if another
-//!   user has removed it and brought it back. A `Json` container that has replaced a value stays
+//!   user has removed it and brought it back. An `OrJson` container that has replaced a value stays
 //!   unless another user has created it too.
 //!
 //! # Limits
@@ -75,7 +75,7 @@
 //! - If two users concurrently restore an item to different positions, one position wins.
 //! - If another user concurrently restores a record and removes it again, your restored record
 //!   lacks the values of its `MvCell` and `ResettableCounter` fields.
-//! - A [`Counter`](crate::Counter) is exact only for increments that were undo steps.
+//! - A [`TotalWinsCounter`](crate::TotalWinsCounter) is exact only for increments that were undo steps.
 
 mod history;
 mod watch;

@@ -10,14 +10,16 @@ use crate::codec::envelope::shape::named;
 use crate::codec::envelope::{DOCUMENT_CHUNK, DOCUMENT_FILE, DOCUMENT_MESSAGE, JSON};
 use crate::codec::envelope::{KindName, MERGED, ONE_OF, RECORD_JSON, RICH_TEXT, STRUCT};
 use crate::codec::{Enveloped, Shape, shape_of};
-use crate::counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter};
+use crate::counter::{
+    GCounter, PnCounter, ResettableCounter, RunningTotalCounter, TotalWinsCounter,
+};
 use crate::delta::{Gap, Packet};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::lattice::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use crate::map::{DotMap, LwwMap, Optional, RecordMap};
 use crate::register::{LwwRegister, MvCell, MvRegister, Register, Siblings};
 #[cfg(feature = "documents")]
-use crate::sequence::{Cursor, List, RecordList, Text, Tree};
+use crate::sequence::{Cursor, OrList, RecordList, Text, Tree};
 use crate::set::{AddWinsSet, LwwSet, RemoveWinsSet, TwoPhaseSet};
 #[cfg(feature = "store")]
 use crate::store::{CausalMap, Closed, Knowledge, Listing, LwwCell, LwwEntry};
@@ -81,7 +83,7 @@ macro_rules! kinds {
         const KINDS: &[(u16, &str)] = &[
             $($(($kind, stringify!($name)),)*)*
             (OPTION, "Option"),
-            (JSON, "Json"),
+            (JSON, "OrJson"),
             (MERGED, "Merged"),
             (ONE_OF, "OneOf"),
             (RECORD_JSON, "RecordJson"),
@@ -136,7 +138,7 @@ kinds! {
         0x4a Siblings<V>;
         0x4c RunningTotalCounter;
         0x4d Register<V>;
-        0x4e Counter;
+        0x4e TotalWinsCounter;
         0x54 RecordMap<K, S>;
         0x55 Optional<S>;
     }
@@ -151,7 +153,7 @@ kinds! {
     #[cfg(feature = "documents")]
     {
         0x4f Text;
-        0x50 List<S>;
+        0x50 OrList<S>;
         0x53 RecordList<S>;
         0x58 Tree<S>;
     }

@@ -10,7 +10,7 @@ use super::{Choice, Choices, Generate, History};
 use super::{LawViolation, Sample, Script, Subject, check_script};
 use crate::causal::{Causal, CausalReplica, DotFun, DotSet, Edit, ObjectId, ReplicaId};
 use crate::clock::Timestamp;
-use crate::counter::{Counter, ResettableCounter};
+use crate::counter::{ResettableCounter, TotalWinsCounter};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::float::Float;
 use crate::map::{DotMap, Optional, RecordMap};
@@ -219,7 +219,7 @@ impl<T: Sample + Clone + Ord + Debug + Hash> Generate for Register<T> {
     }
 }
 
-impl Generate for Counter {
+impl Generate for TotalWinsCounter {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
         match choices.pick(4) {
             0 => edit.reset(),

@@ -37,7 +37,7 @@ const DELTA: &str = "the deltas of restores add up to the state";
 /// - The patches between the version and the document turn each view into the other.
 ///
 /// ```
-/// crdt::laws::check_versions::<crdt::RecordList<crdt::Counter>>()?;
+/// crdt::laws::check_versions::<crdt::RecordList<crdt::TotalWinsCounter>>()?;
 /// # Ok::<(), crdt::laws::LawViolation>(())
 /// ```
 ///

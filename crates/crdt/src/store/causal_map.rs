@@ -85,7 +85,7 @@ use crate::store::listing::Listing;
 /// # Ok::<(), crdt::causal::IdentityReused>(())
 /// ```
 ///
-/// **Not for** sequences or text. Use [`List`](crate::List) or [`Text`](crate::Text) for those.
+/// **Not for** sequences or text. Use [`OrList`](crate::OrList) or [`Text`](crate::Text) for those.
 ///
 /// Sources: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018; Gonçalves et al.,
 /// *DottedDB*, SRDS 2017; Novik et al., *Peer-to-Peer Replication in WinFS*, 2006.

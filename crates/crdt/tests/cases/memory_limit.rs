@@ -10,7 +10,7 @@ use crdt::counter::GCounter;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{Bytes, Cache, Output, Reply, Syncable as _};
 use crdt::document::cluster::internal::{ToDevice, object_id};
-use crdt::{AddWinsSet, Crdt, Document, Edit, Json, List, Merged, OrMap};
+use crdt::{AddWinsSet, Crdt, Document, Edit, Merged, OrJson, OrList, OrMap};
 use crdt::{Register, RichText, Text, Tree, Value};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -33,9 +33,9 @@ struct Card {
 /// One type for all tests, so that the generic code is compiled once.
 #[derive(Crdt)]
 struct Book {
-    cards: List<Card>,
+    cards: OrList<Card>,
     counts: OrMap<u32, Merged<GCounter>>,
-    data: Json,
+    data: OrJson,
     numbers: AddWinsSet<u32>,
     outline: Tree<Text>,
     rich: RichText,

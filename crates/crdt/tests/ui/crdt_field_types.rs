@@ -1,5 +1,5 @@
 use crdt::store::LwwCell;
-use crdt::{CausalReplica, Counter, Crdt, List, LwwRegister, OrMap, PnCounter};
+use crdt::{CausalReplica, TotalWinsCounter, Crdt, OrList, LwwRegister, OrMap, PnCounter};
 
 struct NotDerived;
 
@@ -14,8 +14,8 @@ struct Card {
     votes: PnCounter,
     scores: OrMap<String, u64>,
     inner: NotDerived,
-    names: List<String>,
-    correct: Counter,
+    names: OrList<String>,
+    correct: TotalWinsCounter,
 }
 
 // Uses of the struct cause no further errors.

@@ -1,7 +1,7 @@
-use crdt::{Counter, Crdt, Lattice};
+use crdt::{TotalWinsCounter, Crdt, Lattice};
 
 #[derive(Crdt)]
-struct Tuple(Counter, Counter);
+struct Tuple(TotalWinsCounter, TotalWinsCounter);
 
 #[derive(Lattice)]
 enum Level {
@@ -10,26 +10,26 @@ enum Level {
 
 #[derive(Crdt)]
 struct Reserved {
-    parts: Counter,
+    parts: TotalWinsCounter,
 }
 
 #[derive(Crdt)]
 struct SameStoredName {
-    votes: Counter,
+    votes: TotalWinsCounter,
     #[crdt(rename = "votes")]
-    likes: Counter,
+    likes: TotalWinsCounter,
 }
 
 #[derive(Crdt)]
 struct InvalidStoredName {
     #[crdt(rename = "a:b")]
-    votes: Counter,
+    votes: TotalWinsCounter,
 }
 
 #[derive(Crdt)]
 struct UnknownOption {
     #[crdt(skip)]
-    votes: Counter,
+    votes: TotalWinsCounter,
 }
 
 #[derive(Crdt)]

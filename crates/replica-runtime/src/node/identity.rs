@@ -94,13 +94,27 @@ impl Identity {
     }
 }
 
+/// The types of `crdt` whose stored names differ from their names in Rust.
+const STORED_NAMES: [(&str, &str); 3] = [
+    ("OrJson", "Json"),
+    ("OrList", "List"),
+    ("TotalWinsCounter", "Counter"),
+];
+
 /// Removes the module paths from a type name, so that moving a type does not change its name.
 pub(super) fn without_paths(name: &str) -> String {
     let is_in_path = |c: char| c.is_alphanumeric() || "_:{}".contains(c);
     let parts = name.split_inclusive(|c| !is_in_path(c));
-    parts
-        .map(|part| part.rsplit("::").next().unwrap_or(part))
-        .collect()
+    let stored = |part: &str| {
+        let last = part.rsplit("::").next().unwrap_or(part);
+        let name = last.trim_end_matches(|c| !is_in_path(c));
+        let mut renamed = STORED_NAMES.iter().filter(|_| part.starts_with("crdt::"));
+        match renamed.find(|(current, _)| *current == name) {
+            Some((_, stored)) => last.replacen(name, stored, 1),
+            None => last.to_owned(),
+        }
+    };
+    parts.map(stored).collect()
 }
 
 #[cfg(test)]
@@ -111,5 +125,13 @@ mod tests {
     fn type_name_keeps_its_parameters_and_loses_its_paths() {
         let name = "a::b::Map<alloc::string::String, (u8, app::main::{{closure}}::Cart)>";
         assert_eq!(without_paths(name), "Map<String, (u8, Cart)>");
+    }
+
+    #[test]
+    fn renamed_types_keep_the_names_that_0_1_has_stored() {
+        use crdt::{OrJson, OrList, TotalWinsCounter};
+        let name = std::any::type_name::<(OrList<TotalWinsCounter>, OrJson)>();
+        assert_eq!(without_paths(name), "(List<Counter>, Json)");
+        assert_eq!(without_paths("app::OrList<u8>"), "OrList<u8>");
     }
 }

@@ -22,7 +22,7 @@ use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 /// for clock skew.
 ///
 /// ```
-/// use replica_runtime::crdt::{Counter, Edit};
+/// use replica_runtime::crdt::{TotalWinsCounter, Edit};
 /// use replica_runtime::{Edits, replica::CausalWrite, testing::Cluster};
 /// use std::time::Duration;
 ///
@@ -30,9 +30,9 @@ use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 /// struct Hit;
 ///
 /// impl CausalWrite for Hit {
-///     type Store = Counter;
+///     type Store = TotalWinsCounter;
 ///
-///     fn apply(&self, hits: &mut Edit<'_, Counter>) -> bool {
+///     fn apply(&self, hits: &mut Edit<'_, TotalWinsCounter>) -> bool {
 ///         hits.add(1);
 ///         true
 ///     }

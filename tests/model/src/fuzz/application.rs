@@ -9,8 +9,8 @@ use crdt::laws::{
     Choices, Generate, Generated, Script, check_delta, check_lattice, check_script, reached_states,
 };
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, Counter, Crdt, Document, Float, Json, Lattice as _, List,
-    ObjectId, OrMap, RecordJson, Register, ReplicaId, Text,
+    AddWinsSet, Causal, CausalReplica, Crdt, Document, Float, Lattice as _, ObjectId, OrJson,
+    OrList, OrMap, RecordJson, Register, ReplicaId, Text, TotalWinsCounter,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,7 +25,7 @@ const MAX_STEPS: usize = 32;
 struct Card {
     weight: Register<Float>,
     tags: AddWinsSet<u8>,
-    votes: Counter,
+    votes: TotalWinsCounter,
     notes: OrMap<bool, Text>,
 }
 
@@ -48,14 +48,16 @@ pub fn application(bytes: &[u8]) {
     match kind % 5 {
         3 if kind >= 128 => check(&script, &damage, RecordJson::to_string),
         0 => check(&script, &damage, Text::to_string),
-        1 => check(&script, &damage, List::<Register<u8>>::to_string),
+        1 => check(&script, &damage, OrList::<Register<u8>>::to_string),
         2 => check(&script, &damage, read_cards),
-        3 => check(&script, &damage, |json: &Json| json.to_value().to_string()),
+        3 => check(&script, &damage, |json: &OrJson| {
+            json.to_value().to_string()
+        }),
         _ => check_document(script.steps.len(), &damage),
     }
 }
 
-fn read_cards(cards: &List<Card>) -> String {
+fn read_cards(cards: &OrList<Card>) -> String {
     let notes = cards.iter().map(|card| card.notes.to_string());
     format!("{:?}", cards.ids().zip(notes).collect::<Vec<_>>())
 }
@@ -120,12 +122,13 @@ fn edit<T: Generate + Serialize + DeserializeOwned>(state: Causal<T>, read: fn(&
 /// Damages each message and file behind a valid checksum. Refused bytes must change nothing, and
 /// accepted bytes must leave a document that can be saved and opened.
 fn check_document(rounds: usize, damage: &Damage) {
-    let [mut a, mut b] = [1, 2].map(|id| Document::<List<Card>>::new_with_random(ObjectId(1), id));
+    let [mut a, mut b] =
+        [1, 2].map(|id| Document::<OrList<Card>>::new_with_random(ObjectId(1), id));
     let mut choices = Choices::new(rounds as u64);
     for round in 0..rounds.min(8) {
-        a.change(|cards| List::generate(cards, &mut choices));
+        a.change(|cards| OrList::generate(cards, &mut choices));
         let file = a.save().expect("a small document can be saved");
-        let open = |file: &[u8]| Document::<List<Card>>::open_with_random(file, u64::MAX);
+        let open = |file: &[u8]| Document::<OrList<Card>>::open_with_random(file, u64::MAX);
         assert_eq!(*open(&file).expect("a saved document opens"), *a);
         let _refused_or_opened = open(&resealed(file, damage));
         let _refused_or_opened = open(&damaged_compatible_file(&a, damage));
@@ -151,7 +154,7 @@ fn check_document(rounds: usize, damage: &Damage) {
     }
 }
 
-fn next_message(document: &mut Document<List<Card>>) -> Option<Vec<u8>> {
+fn next_message(document: &mut Document<OrList<Card>>) -> Option<Vec<u8>> {
     match document.sync_message("peer") {
         Err(DocumentError::RefusedByPeer { .. }) => None,
         message => message.expect("a small message encodes"),
@@ -177,11 +180,11 @@ fn resealed(mut frame: Vec<u8>, damage: &Damage) -> Vec<u8> {
 }
 
 /// Returns a file in the compatible format, with a damaged payload and a valid checksum.
-fn damaged_compatible_file(document: &Document<List<Card>>, damage: &Damage) -> Vec<u8> {
+fn damaged_compatible_file(document: &Document<OrList<Card>>, damage: &Damage) -> Vec<u8> {
     let digest = document.summary().expect("a document has a digest");
     let contents = (document.id(), &**document, digest.context());
     let payload = postcard::to_stdvec(&contents).expect("states encode");
-    let shape = Causal::<List<Card>>::SHAPE.to_le_bytes();
+    let shape = Causal::<OrList<Card>>::SHAPE.to_le_bytes();
     let body = [&[0x60, 0][..], &shape, &damaged(payload, damage)].concat();
     let checksum = crc32fast::hash(&body).to_le_bytes();
     [&b"CRDT\x03"[..], &body, &checksum].concat()

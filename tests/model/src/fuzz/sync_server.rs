@@ -6,7 +6,7 @@ use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
     Bytes, Cache, Decoder, Incoming, Operation, Output, Reply, max_message_bytes,
 };
-use crdt::{AddWinsSet, Crdt, Json, List, Merged, OrMap, Register, ReplicaId};
+use crdt::{AddWinsSet, Crdt, Merged, OrJson, OrList, OrMap, Register, ReplicaId};
 use crdt::{RichText, Text, Tree, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,8 +32,8 @@ enum Status {
 #[derive(Crdt)]
 struct Book {
     counts: OrMap<u8, Merged<GCounter>>,
-    data: Json,
-    lines: List<Text>,
+    data: OrJson,
+    lines: OrList<Text>,
     outline: Tree<Text>,
     rich: RichText,
     status: Register<Status>,

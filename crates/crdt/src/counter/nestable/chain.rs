@@ -21,7 +21,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use smallvec::{SmallVec, smallvec};
 
-use super::{Counter, Total};
+use super::{Total, TotalWinsCounter};
 use crate::causal::dot_store::digest_of_range;
 use crate::causal::edit::Author;
 use crate::causal::{CausalContext, Dot, Edit, ReplicaId};
@@ -155,7 +155,7 @@ const fn is_own(id: ReplicaId, next: Dot) -> bool {
         < next.counter
 }
 
-impl Counter {
+impl TotalWinsCounter {
     pub(super) fn chains(&self) -> Chains {
         let entries = Vec::from_iter(self.totals.iter().map(|(dot, total)| (dot, total.sum())));
         let by_writer = entries.chunk_by(|a, b| a.0.replica == b.0.replica);
@@ -188,7 +188,7 @@ impl Counter {
     }
 }
 
-impl Edit<'_, Counter> {
+impl Edit<'_, TotalWinsCounter> {
     /// Adds `amount` to a chain of this writer. Returns `false` if the change needs no chain.
     pub(super) fn add_to_chain(&mut self, amount: i64) -> bool {
         if !self.is_in_document() {

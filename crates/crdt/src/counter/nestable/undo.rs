@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use twox_hash::XxHash3_64;
 
 use super::chain::{Chain, Increments};
-use super::{Counter, Total};
+use super::{Total, TotalWinsCounter};
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, ReplicaId};
 use crate::traits::undo::{Inverse, Undo, is_untouched};
 
@@ -24,7 +24,7 @@ impl Change {
     }
 }
 
-impl Undo for Counter {
+impl Undo for TotalWinsCounter {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         if is_untouched([old, self], dots) {
             return Inverse::default();
@@ -82,7 +82,7 @@ impl Undo for Counter {
 }
 
 /// Returns the chains of which different increments count.
-fn changes(old: &Counter, new: &Counter) -> Vec<Change> {
+fn changes(old: &TotalWinsCounter, new: &TotalWinsCounter) -> Vec<Change> {
     let mut later = new.chains();
     let mut changes = Vec::new();
     for (key, chain) in old.chains() {
@@ -103,7 +103,7 @@ fn changes(old: &Counter, new: &Counter) -> Vec<Change> {
     changes
 }
 
-impl Edit<'_, Counter> {
+impl Edit<'_, TotalWinsCounter> {
     /// Takes back the increments that `change` has added, and brings back those that it has
     /// removed.
     fn revert(&mut self, change: &Change, now: Option<&Chain>) {

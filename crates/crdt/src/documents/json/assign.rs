@@ -14,7 +14,7 @@ use super::pairing::{Source, sources};
 use super::store::Boxed;
 use crate::causal::search::live_ranges;
 use crate::causal::{Dot, DotStore, Edit};
-use crate::sequence::List;
+use crate::sequence::OrList;
 
 /// How many levels are compared to skip an unchanged value. Without a limit, a deep value would be
 /// compared once for each of its ancestors.
@@ -202,7 +202,7 @@ fn assign_items(node: &mut NodeEdit<'_>, values: &[Value], hints: Hints<'_>) {
 }
 
 /// Removes the items that are not among `sources`, and returns their texts.
-fn remove_others(array: &mut Edit<'_, List<Node>>, sources: &[Option<Source>]) -> Texts {
+fn remove_others(array: &mut Edit<'_, OrList<Node>>, sources: &[Option<Source>]) -> Texts {
     let mut is_kept = vec![false; array.len()];
     let mut texts = Texts::default();
     for source in sources.iter().flatten() {

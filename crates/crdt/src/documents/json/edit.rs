@@ -8,11 +8,11 @@ use super::assign::{Hints, Texts, assign, assign_text, check, discard, in_range,
 use super::node::{Head, NodeEdit, edit_array, edit_object, edit_text, register};
 use super::pairing::is_another_record;
 use super::pointer::{Hop, Route, check_index};
-use super::{Json, JsonError, Pointer};
+use super::{JsonError, OrJson, Pointer};
 use crate::causal::{DotStore as _, Edit};
 use crate::sequence::Text;
 
-impl Edit<'_, Json> {
+impl Edit<'_, OrJson> {
     /// Makes the value at `pointer` equal to `value`, and resolves a conflict at that place.
     ///
     /// Missing keys are created, with objects for missing parents. A pointer that ends in `/-`
@@ -66,9 +66,9 @@ impl Edit<'_, Json> {
     /// field is only a row number and does not identify an item.
     ///
     /// ```
-    /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
+    /// # use crdt::{CausalReplica, OrJson, ObjectId, ReplicaId};
     /// # use serde_json::json;
-    /// # let replica = |id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id));
+    /// # let replica = |id| CausalReplica::<OrJson>::new(ObjectId(1), ReplicaId(id));
     /// # let mut a = replica(1);
     /// # let mut b = replica(2);
     /// b.join(&a.change(|doc| doc.set("", &json!([{"sku": "tea"}]))))?;
@@ -113,9 +113,9 @@ impl Edit<'_, Json> {
     /// inside a replaced array item remains under its key in the new object.
     ///
     /// ```
-    /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
+    /// # use crdt::{CausalReplica, OrJson, ObjectId, ReplicaId};
     /// # use serde_json::json;
-    /// # let replica = |id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id));
+    /// # let replica = |id| CausalReplica::<OrJson>::new(ObjectId(1), ReplicaId(id));
     /// # let mut a = replica(1);
     /// # let mut b = replica(2);
     /// b.join(&a.change(|doc| doc.set("", &json!([{"name": "tea"}]))))?;

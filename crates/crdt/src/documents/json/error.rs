@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-/// The error returned when an edit of a [`Json`](super::Json) document is rejected. The edit has
+/// The error returned when an edit of an [`OrJson`](super::OrJson) document is rejected. The edit has
 /// changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

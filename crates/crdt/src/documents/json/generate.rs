@@ -4,11 +4,11 @@ use alloc::format;
 use alloc::string::String;
 use serde_json::Value;
 
-use super::Json;
+use super::OrJson;
 use crate::causal::Edit;
 use crate::traits::{Choices, Generate, Sample as _};
 
-impl Generate for Json {
+impl Generate for OrJson {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
         let (pointer, held) = place(edit.to_value(), choices);
         let value = sample(choices, 2);

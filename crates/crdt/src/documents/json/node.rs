@@ -14,7 +14,7 @@ use crate::collections::sort::collect_tree;
 use crate::float::Float;
 use crate::map::DotMap;
 use crate::register::Register;
-use crate::sequence::{List, Text};
+use crate::sequence::{OrList, Text};
 
 /// The payload of a write: a scalar value, or the type of the container that holds the value.
 ///
@@ -82,7 +82,7 @@ impl Head {
 pub(super) type Object = DotMap<Arc<str>, Node>;
 
 /// Most places have no container, and most containers are objects.
-pub(super) type Containers = Boxed<(Object, (Boxed<List<Node>>, Boxed<Text>))>;
+pub(super) type Containers = Boxed<(Object, (Boxed<OrList<Node>>, Boxed<Text>))>;
 
 /// The events of one place. Several of its parts have events only after concurrent writes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
@@ -118,7 +118,7 @@ impl Node {
         (!object.is_empty()).then_some(object)
     }
 
-    pub(super) fn array(&self) -> Option<&List<Self>> {
+    pub(super) fn array(&self) -> Option<&OrList<Self>> {
         let (_, (array, _)) = self.parts.1.get()?;
         array.get()
     }
@@ -137,7 +137,7 @@ impl Node {
     }
 
     pub(super) fn item_count(&self) -> usize {
-        self.array().map_or(0, List::len)
+        self.array().map_or(0, OrList::len)
     }
 
     pub(super) fn text_string(&self) -> String {
@@ -213,7 +213,10 @@ pub(super) fn edit_object(node: &mut NodeEdit<'_>, change: impl FnOnce(&mut Edit
     Boxed::edit(&mut containers(node), |all| change(&mut all.first()));
 }
 
-pub(super) fn edit_array(node: &mut NodeEdit<'_>, change: impl FnOnce(&mut Edit<'_, List<Node>>)) {
+pub(super) fn edit_array(
+    node: &mut NodeEdit<'_>,
+    change: impl FnOnce(&mut Edit<'_, OrList<Node>>),
+) {
     Boxed::edit(&mut containers(node), |all| {
         Boxed::edit(&mut all.second().first(), change);
     });

@@ -12,7 +12,7 @@ use crate::causal::path::{Path, escape};
 use crate::causal::{Dot, Segment};
 use crate::collections::sorted_map::Place;
 
-/// The address of a value in a [`RecordJson`](super::RecordJson) or [`Json`](super::Json) document.
+/// The address of a value in a [`RecordJson`](super::RecordJson) or [`OrJson`](super::OrJson) document.
 /// Methods convert it from one of these:
 ///
 /// | Argument | Example | Notes |

@@ -74,7 +74,7 @@ const TEXT_KEY: &str = "$text";
 /// ```
 ///
 /// **When not to use it.** If you know the schema, derive [`Crdt`](crate::Crdt) for a struct. To
-/// write back a whole modified value and keep the concurrent edits in it, use [`Json`](super::Json).
+/// write back a whole modified value and keep the concurrent edits in it, use [`OrJson`](super::OrJson).
 #[doc(alias = "remove-wins JSON")]
 #[derive(Clone, PartialEq, Eq, Hash, Default, Serialize)]
 #[serde(transparent)]

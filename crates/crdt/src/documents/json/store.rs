@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::Json;
+use super::OrJson;
 use super::node::Node;
 use crate::causal::search::live_ranges;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore};
@@ -168,7 +168,7 @@ impl<'de, S: DotStore + Deserialize<'de>> Deserialize<'de> for Boxed<S> {
     }
 }
 
-forward_store!([] Json, root, |this| !this.is_bottom());
+forward_store!([] OrJson, root, |this| !this.is_bottom());
 forward_store!([] Node, parts);
 
 impl Cell for Node {
@@ -179,7 +179,7 @@ impl Cell for Node {
     }
 }
 
-impl Clear for Json {}
+impl Clear for OrJson {}
 
 impl Crdt for Node {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
@@ -196,6 +196,6 @@ impl Crdt for Node {
     }
 }
 
-impl Crdt for Json {
+impl Crdt for OrJson {
     forward_store!(locate to root);
 }

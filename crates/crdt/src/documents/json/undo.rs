@@ -2,17 +2,17 @@
 
 use alloc::boxed::Box;
 
-use super::Json;
+use super::OrJson;
 use super::assign::discard;
 use super::node::{Head, Node, NodeEdit, edit_array, edit_object, edit_text, register};
 use super::store::Boxed;
 use crate::causal::{CausalContext, Edit};
-use crate::sequence::{List, Text};
+use crate::sequence::{OrList, Text};
 use crate::traits::undo::{
     Inverse, Undo, has_own_event, inverse_of, live, may_remove, restore_field,
 };
 
-impl Undo for Json {
+impl Undo for OrJson {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         (self.root.inverse(&old.root, dots)).in_field(|json: &mut Self| &mut json.root)
     }
@@ -100,7 +100,7 @@ fn without_hidden(node: &Node, left: &Node) -> Node {
 fn discard_tombstones(node: &mut NodeEdit<'_>, [had_array, had_text]: [bool; 2]) {
     let [has_array, has_text] =
         [Head::Array, Head::Text].map(|kind| node.parts.0.values().any(|head| *head == kind));
-    if node.array().is_some_and(List::is_empty) {
+    if node.array().is_some_and(OrList::is_empty) {
         edit_array(node, |array| discard(array, !had_array && !has_array));
     }
     if node.text().is_some_and(Text::is_empty) {

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use serde_json::Value;
 
-use super::Json;
+use super::OrJson;
 use super::assign::copy;
 use super::node::{Head, Node, Object};
 use super::write_back::write_back;
@@ -12,7 +12,7 @@ use crate::lattice::Lattice as _;
 use crate::traits::undo::live;
 use crate::traits::view::{Patches, View, ViewError, outranked};
 
-impl View for Json {
+impl View for OrJson {
     fn to_json(&self) -> Result<Value, ViewError> {
         Ok(self.to_value())
     }
@@ -55,7 +55,7 @@ impl View for Node {
     }
 
     fn write_json(_: &mut Edit<'_, Self>, _: &Value) -> Result<(), ViewError> {
-        unreachable!("`Json` writes its own nodes, because it must check their depth")
+        unreachable!("`OrJson` writes its own nodes, because it must check their depth")
     }
 
     fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {

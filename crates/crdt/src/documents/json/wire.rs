@@ -10,25 +10,25 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::error::TOO_DEEP;
 use super::node::{Head, Node, Object};
 use super::store::Boxed;
-use super::{Json, JsonError, MAX_JSON_DEPTH, max_depth};
+use super::{JsonError, MAX_JSON_DEPTH, OrJson, max_depth};
 use crate::codec::compact::Deep;
 use crate::codec::envelope::JSON;
 use crate::codec::envelope::depth::Limit;
 use crate::codec::wire::{has_tables, refunded};
 use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
 use crate::register::Register;
-use crate::sequence::{List, Text};
+use crate::sequence::{OrList, Text};
 
-impl Shape for Json {
+impl Shape for OrJson {
     const SHAPE: u32 = shape_of("crdt", &[JSON as u32]);
     const ALWAYS_DECODES: bool = true;
 }
 
-impl Enveloped for Json {
+impl Enveloped for OrJson {
     const KIND: u16 = JSON;
 }
 
-impl Serialize for Json {
+impl Serialize for OrJson {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if has_tables::<S::Error>() {
             return Deep(&self.root).serialize(serializer);
@@ -40,7 +40,7 @@ impl Serialize for Json {
     }
 }
 
-impl<'de> Deserialize<'de> for Json {
+impl<'de> Deserialize<'de> for OrJson {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The guard stops the recursion in formats without a limit. `fits` checks the exact depth.
         let guard = Limit::default();
@@ -126,7 +126,7 @@ impl<'de> Visitor<'de> for Parts {
         register.unordered().try_for_each(check_number)?;
         let mut count = 0;
         let object = next_part(&mut parts, 0, &mut count, |object: Object| object)?;
-        let array = next_part(&mut parts, 1, &mut count, Boxed::<List<Node>>::new)?;
+        let array = next_part(&mut parts, 1, &mut count, Boxed::<OrList<Node>>::new)?;
         let text = next_part(&mut parts, 2, &mut count, Boxed::<Text>::new)?;
         if count == 3 && parts.next_element::<()>()?.is_some() {
             return Err(A::Error::invalid_length(5, &self));

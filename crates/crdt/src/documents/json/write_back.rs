@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::kinds::{Kinds, in_array, unmarked};
 use super::records::marked_text;
-use super::{Json, JsonError, RecordJson};
+use super::{JsonError, OrJson, RecordJson};
 use crate::causal::Edit;
 use crate::causal::path::escape;
 use crate::sequence::matching::{ItemChange, is_replaced, item_changes};
@@ -140,7 +140,7 @@ impl Operation<'_> {
 
     pub(super) fn apply_to_json(
         self,
-        edit: &mut Edit<'_, Json>,
+        edit: &mut Edit<'_, OrJson>,
         pointer: &str,
     ) -> Result<(), JsonError> {
         match self {
@@ -158,8 +158,8 @@ impl Operation<'_> {
     }
 }
 
-/// Turns the strings that are `marked` into texts, because a `Json` does not read the marks.
-fn make_texts(edit: &mut Edit<'_, Json>, pointer: &str, marked: &Value) -> Result<(), JsonError> {
+/// Turns the strings that are `marked` into texts, because an `OrJson` does not read the marks.
+fn make_texts(edit: &mut Edit<'_, OrJson>, pointer: &str, marked: &Value) -> Result<(), JsonError> {
     if let Some(string) = marked_text(marked) {
         return edit.set_text(pointer, string);
     }

@@ -50,7 +50,7 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// ```
     ///
     /// Some edits also *fold* earlier values into their delta, so that the field stays small. After
-    /// a concurrent `clear`, or removal from an `OrMap` or `List`, only the delta and any values
+    /// a concurrent `clear`, or removal from an `OrMap` or `OrList`, only the delta and any values
     /// that it has folded stay. If a delta alone is not a valid state of `T`, keep the field in a
     /// `RecordMap` or `RecordList`, where the removal wins, and do not call `clear`.
     ///

@@ -37,7 +37,8 @@ const REMOVAL_GUESSES: usize = 8;
 /// The items by ID. The dot set keeps an item present while its value is empty.
 pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 
-/// A list whose items are CRDTs. Items can be inserted, updated, moved and removed.
+/// A list of CRDTs with observed removal: an update wins over the concurrent removal of its item.
+/// Items can be inserted, updated, moved and removed.
 ///
 /// Each item has an ID, a [`Dot`] that is the same on all replicas and survives moves. An item
 /// exists from its insertion until its removal, even if its value is empty.
@@ -69,12 +70,12 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 /// them. Removing the whole list from its container removes them too.
 ///
 /// ```
-/// use crdt::{Doc, List, Text};
+/// use crdt::{Doc, OrList, Text};
 ///
-/// let mut a = Doc::<List<Text>>::new()?;
+/// let mut a = Doc::<OrList<Text>>::new()?;
 /// a.change(|list| list.push(|item| item.push_str("milk")));
 /// a.change(|list| list.push(|item| item.push_str("tea")));
-/// let mut b = Doc::<List<Text>>::open(&a.save()?)?;
+/// let mut b = Doc::<OrList<Text>>::open(&a.save()?)?;
 /// // A moves the tea to the front while B edits it.
 /// a.change(|list| list.move_item(1, 0))?;
 /// b.change(|list| list.update(1, |item| item.insert(0, "green ")))??;
@@ -92,7 +93,7 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 /// Elements in List CRDTs*, 2020, for moves.
 #[doc(alias("array", "vector", "movable list"))]
 #[derive(Clone)]
-pub struct List<T> {
+pub struct OrList<T> {
     /// The positions, and the items by ID. An item's ID is the dot of its first position.
     pub(super) store: (Runs, Items<T>),
     /// Clones share the index until one of them inserts, removes or moves an item.
@@ -101,7 +102,7 @@ pub struct List<T> {
     pub(super) removal_wins: bool,
 }
 
-impl<T> List<T> {
+impl<T> OrList<T> {
     pub(super) const fn new(store: (Runs, Items<T>)) -> Self {
         Self {
             store,
@@ -240,7 +241,7 @@ fn build<T>((positions, items): &(Runs, Items<T>), removal_wins: bool) -> Arc<In
     Arc::new(Index::build(positions, &mut present.map(|(id, _)| *id)))
 }
 
-impl<T: Crdt> DotStore for List<T> {
+impl<T: Crdt> DotStore for OrList<T> {
     forward_store!(lookups to store);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
@@ -327,7 +328,7 @@ impl<T: Crdt> DotStore for List<T> {
     }
 }
 
-impl<T: Crdt> Cell for List<T> {
+impl<T: Crdt> Cell for OrList<T> {
     const PROVES_ITSELF: bool = false;
 
     fn is_visible(&self) -> bool {
@@ -343,9 +344,9 @@ impl<T: Crdt> Cell for List<T> {
     }
 }
 
-impl<T: Crdt> Clear for List<T> {}
+impl<T: Crdt> Clear for OrList<T> {}
 
-impl<T: Crdt> Crdt for List<T> {
+impl<T: Crdt> Crdt for OrList<T> {
     /// Records the list's own path for insertions, removals and moves, and a path through
     /// [`Segment::Item`] for each change inside an item.
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
@@ -371,7 +372,7 @@ impl<T: Crdt> Crdt for List<T> {
     }
 }
 
-impl<T: Generate> Generate for List<T> {
+impl<T: Generate> Generate for OrList<T> {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
         let len = edit.len();
         let index = choices.pick(len);
@@ -387,21 +388,21 @@ impl<T: Generate> Generate for List<T> {
     }
 }
 
-forward_store!(standard traits of List);
+forward_store!(standard traits of OrList);
 
-impl<T: fmt::Debug> fmt::Debug for List<T> {
+impl<T: fmt::Debug> fmt::Debug for OrList<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if wants_contents(f) {
             return f.debug_list().entries(self.iter()).finish();
         }
-        f.debug_struct("List")
+        f.debug_struct("OrList")
             .field("positions", &self.store.0)
             .field("items", &self.store.1)
             .finish()
     }
 }
 
-impl<T: fmt::Display> fmt::Display for List<T> {
+impl<T: fmt::Display> fmt::Display for OrList<T> {
     /// Formats the items in list order, for example `[tea, milk]`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         text::list(f, "[", self.iter(), "]")

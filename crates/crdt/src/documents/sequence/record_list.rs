@@ -3,7 +3,7 @@
 use core::fmt;
 use core::ops::Deref;
 
-use super::{List, PositionError};
+use super::{OrList, PositionError};
 use crate::causal::contents::debug_with_contents;
 use crate::causal::{Clear, Crdt, Edit, forward_store};
 use crate::sequence::list::iter::ListIter;
@@ -11,16 +11,16 @@ use crate::traits::{Choices, Generate};
 
 /// A list of records, in which a removed item stays removed.
 ///
-/// The type behaves like a [`List`], and dereferences to one for reading, with one difference:
+/// The type behaves like an [`OrList`], and dereferences to one for reading, with one difference:
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
 /// | update and remove of one item | the item is removed |
 ///
-/// A `List` keeps such an item with only the concurrent update, for example a note without its
+/// An `OrList` keeps such an item with only the concurrent update, for example a note without its
 /// title. Prefer `RecordList` whenever a part of an item makes no sense alone.
 ///
-/// **Cost.** As for a `List`. An update that was concurrent with the removal stays in the state,
+/// **Cost.** As for an `OrList`. An update that was concurrent with the removal stays in the state,
 /// hidden, until the list is cleared or removed.
 ///
 /// ```
@@ -39,7 +39,7 @@ use crate::traits::{Choices, Generate};
 #[derive(Clone, PartialEq, Eq, Hash, serde::Serialize)]
 #[serde(transparent)]
 pub struct RecordList<T> {
-    list: List<T>,
+    list: OrList<T>,
 }
 
 debug_with_contents!(RecordList<T>, list, |this, f| this.list.fmt(f));
@@ -96,7 +96,7 @@ impl<T: Crdt> Edit<'_, RecordList<T>> {
         self.list().move_item(from, to)
     }
 
-    pub(super) fn list(&mut self) -> Edit<'_, List<T>> {
+    pub(super) fn list(&mut self) -> Edit<'_, OrList<T>> {
         self.project(|it| &mut it.list)
     }
 }
@@ -111,28 +111,28 @@ impl<T: Crdt> Crdt for RecordList<T> {
 
 impl<T: Generate> Generate for RecordList<T> {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
-        List::generate(&mut edit.list(), choices);
+        OrList::generate(&mut edit.list(), choices);
     }
 }
 
 impl<T> Default for RecordList<T> {
     fn default() -> Self {
-        let list = List::default().with_removal_winning(true);
+        let list = OrList::default().with_removal_winning(true);
         Self { list }
     }
 }
 
 impl<'de, T: Crdt + serde::Deserialize<'de>> serde::Deserialize<'de> for RecordList<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let list = List::deserialize(deserializer)?.with_removal_winning(true);
+        let list = OrList::deserialize(deserializer)?.with_removal_winning(true);
         Ok(Self { list })
     }
 }
 
 impl<T> Deref for RecordList<T> {
-    type Target = List<T>;
+    type Target = OrList<T>;
 
-    fn deref(&self) -> &List<T> {
+    fn deref(&self) -> &OrList<T> {
         &self.list
     }
 }

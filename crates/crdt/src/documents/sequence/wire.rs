@@ -33,7 +33,7 @@ use smallvec::SmallVec;
 use super::list::Items;
 use super::run::{Anchor, BLOCK, Content, Run, Side, max_len, plus, split_chars};
 use super::runs::Runs;
-use super::{List, Text};
+use super::{OrList, Text};
 use crate::causal::{Dot, DotSet, DotStore, ReplicaId};
 use crate::codec::InvalidBytes;
 use crate::codec::wire::{Few, History, charged, has_tables};
@@ -118,7 +118,7 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-impl<T: Serialize> Serialize for List<T> {
+impl<T: Serialize> Serialize for OrList<T> {
     /// Serialises the positions as a compact byte string, and the items in order of their IDs.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let positions = encode_for::<S::Error>(&self.store.0)?;
@@ -128,7 +128,7 @@ impl<T: Serialize> Serialize for List<T> {
     }
 }
 
-impl<'de, T: DotStore + Deserialize<'de>> Deserialize<'de> for List<T> {
+impl<'de, T: DotStore + Deserialize<'de>> Deserialize<'de> for OrList<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The closure keeps its locals off the stack while nested lists are decoded.
         ListWire::<Items<T>>::deserialize(deserializer).and_then(|ListWire { positions, items }| {
@@ -142,7 +142,7 @@ impl<'de, T: DotStore + Deserialize<'de>> Deserialize<'de> for List<T> {
 }
 
 #[cfg(feature = "json")]
-impl<T> List<T> {
+impl<T> OrList<T> {
     /// Returns the items in the order of their IDs, which needs no index.
     pub(crate) fn unordered(&self) -> impl Iterator<Item = &T> {
         self.store.1.values().map(|(_, item)| item)

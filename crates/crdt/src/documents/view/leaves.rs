@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::causal::{CausalContext, Dot, DotFun, DotSet, DotStore as _, Edit, remove_observed};
 use crate::clock::Timestamp;
-use crate::counter::{Counter, ResettableCounter};
+use crate::counter::{ResettableCounter, TotalWinsCounter};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::register::{MvCell, Register, Siblings};
 use crate::sequence::matching::{items, patched};
@@ -78,7 +78,7 @@ leaves! {
         copy: if let Some(value) = this.get() { edit.set(value.clone()); },
         competes: Some(|template, document| rank(template) > rank(document)),
     }
-    Counter, ResettableCounter {
+    TotalWinsCounter, ResettableCounter {
         read: |this| Ok(count(this.value())),
         write: |edit, json| edit.add(from_json(json)?),
         change: |_, new| edit.add(increment(edit.value(), or_default(new)?)?),

@@ -4,7 +4,7 @@ use crdt::document::{DocumentError, Format};
 use crdt::encoding::{EnvelopeError, Shape};
 use crdt::json::JsonError;
 use crdt::undo::History;
-use crdt::{CausalReplica, Crdt, Document, Json, ObjectId, Register, ReplicaId, Text};
+use crdt::{CausalReplica, Crdt, Document, ObjectId, OrJson, Register, ReplicaId, Text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -39,8 +39,8 @@ fn sync<A: Stored, B: Stored>(
 }
 
 /// Returns a document with every kind of run, from two writers.
-fn sample() -> Outcome<Document<Json>> {
-    let [mut a, mut b] = [1, 2].map(document::<Json>);
+fn sample() -> Outcome<Document<OrJson>> {
+    let [mut a, mut b] = [1, 2].map(document::<OrJson>);
     a.change(|json| json.set("", &json!({"list": [-1, 0.5, {"list": [true]}]})))?;
     a.change(|json| json.set_text("/text", "hello"))?;
     b.merge(&a.save()?)?;
@@ -51,13 +51,13 @@ fn sample() -> Outcome<Document<Json>> {
     Ok(a)
 }
 
-/// Returns a compact file of `Json` with valid checksums.
+/// Returns a compact file of `OrJson` with valid checksums.
 fn framed(payload: &[u8]) -> Vec<u8> {
     let length = (payload.len() as u32).to_le_bytes();
     let header = [
         &b"CRDT\x04\x60"[..],
         &length,
-        &crdt::Causal::<Json>::SHAPE.to_le_bytes(),
+        &crdt::Causal::<OrJson>::SHAPE.to_le_bytes(),
     ]
     .concat();
     let checksum = |bytes| crc32fast::hash(bytes).to_le_bytes();
@@ -74,7 +74,7 @@ fn compact_file_has_frozen_bytes_that_the_envelope_decoder_refuses() -> Outcome 
         787471040800208987af0f000431081430040103110801030312c3a9686c6f92a178f1370f198dfba8ba";
     let byte = |at: usize| u8::from_str_radix(&frozen[at..at + 2], 16).unwrap();
     let file = Vec::from_iter((0..frozen.len()).step_by(2).map(byte));
-    let opened = Document::<Json>::open(&file)?;
+    let opened = Document::<OrJson>::open(&file)?;
     assert_eq!(opened.save()?, file);
     // The sample differs only in the times of its first writes.
     assert_eq!(opened.to_value(), sample()?.to_value());
@@ -92,9 +92,9 @@ fn compact_file_has_frozen_bytes_that_the_envelope_decoder_refuses() -> Outcome 
 fn file_of_either_format_opens_and_merges_as_a_compact_document() -> Outcome {
     let sample = sample()?;
     for file in compatible::both_files(&sample) {
-        let opened = Document::<Json>::open(&file)?.with_format(Format::Compact);
+        let opened = Document::<OrJson>::open(&file)?.with_format(Format::Compact);
         assert_eq!(opened.save()?, sample.save()?);
-        let mut other = document::<Json>(3);
+        let mut other = document::<OrJson>(3);
         other.merge(&file)?;
         assert_eq!(other.save()?, sample.save()?);
     }
@@ -108,12 +108,12 @@ fn copies_of_a_compatible_file_undo_sync_merge_and_restore() -> Outcome {
     stored.change(|json| json.set("/later", &json!(1)))?;
     let later = compatible::save(&stored);
 
-    let mut a = Document::<Json>::open(&version)?;
+    let mut a = Document::<OrJson>::open(&version)?;
     let mut history = History::new(&a)?;
     history.change(&mut a, |json| json.splice("/text", 0..3, ""))?;
     assert!(history.undo(&mut a));
     a.change(|json| json.set("/deep", &nested("/k", 30)))?;
-    let mut b = Document::<Json>::open(&later)?;
+    let mut b = Document::<OrJson>::open(&later)?;
     sync(&mut a, &mut b)?;
     assert_eq!(a.save()?, b.save()?);
     assert_eq!(b.get("/text"), stored.get("/text"));
@@ -128,13 +128,13 @@ fn copies_of_a_compatible_file_undo_sync_merge_and_restore() -> Outcome {
 #[test]
 fn first_chunk_replaces_a_compatible_file() -> Outcome {
     let file = compatible::save(&sample()?);
-    let mut opened = Document::<Json>::open(&file)?;
+    let mut opened = Document::<OrJson>::open(&file)?;
     let saved = opened.resume_saving(&file)?;
     opened.change(|json| json.set("/later", &json!(1)))?;
     let chunk = opened.changes_since(saved, file.len() as u64)?;
     let chunk = chunk.ok_or("no chunk")?;
     assert!(chunk.is_whole);
-    assert_eq!(*Document::<Json>::open(&chunk.bytes)?, *opened);
+    assert_eq!(*Document::<OrJson>::open(&chunk.bytes)?, *opened);
     Ok(())
 }
 
@@ -150,18 +150,18 @@ fn thousand_json_records_take_at_most_104_kb() -> Outcome {
         });
         (format!("card-{number:04}"), card)
     });
-    let mut board = document::<Json>(1);
+    let mut board = document::<OrJson>(1);
     board.change(|json| json.set("/cards", &cards.collect()))?;
     let file = board.save()?;
     assert!(file.len() <= 104_000, "{} bytes", file.len());
-    assert!(*Document::<Json>::open(&file)? == *board);
+    assert!(*Document::<OrJson>::open(&file)? == *board);
     Ok(())
 }
 
 #[test]
 fn damaged_compact_file_is_refused_and_changes_nothing() -> Outcome {
     let file = sample()?.save()?;
-    let mut other = document::<Json>(3);
+    let mut other = document::<OrJson>(3);
     for bit in 0..8 * file.len() {
         let mut flipped = file.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
@@ -172,11 +172,11 @@ fn damaged_compact_file_is_refused_and_changes_nothing() -> Outcome {
             ));
         }
         // With valid checksums the damage reaches the decoder, and can give another valid state.
-        if let Ok(opened) = Document::<Json>::open(&framed(&flipped[18..file.len() - 4])) {
-            assert_eq!(*Document::<Json>::open(&opened.save()?)?, *opened);
+        if let Ok(opened) = Document::<OrJson>::open(&framed(&flipped[18..file.len() - 4])) {
+            assert_eq!(*Document::<OrJson>::open(&opened.save()?)?, *opened);
         }
     }
-    assert_eq!(*other, Json::default());
+    assert_eq!(*other, OrJson::default());
     assert_eq!(framed(&file[18..file.len() - 4]), file);
     let error = Document::<Register<Awkward>>::open(&file).unwrap_err();
     assert!(matches!(
@@ -327,9 +327,9 @@ fn on_small_stack(test: impl FnOnce() -> Outcome + Send + 'static) -> Outcome {
 fn use_deepest_json(step: &str) -> Outcome {
     let value = nested(step, 128);
     let leaf = &step.repeat(128);
-    let mut a = document::<Json>(1);
+    let mut a = document::<OrJson>(1);
     a.change(|json| json.set("", &value))?;
-    let mut b = Document::<Json>::open(&a.save()?)?;
+    let mut b = Document::<OrJson>::open(&a.save()?)?;
     assert_eq!(b.to_value(), value);
     assert!(b.merge(&a.save()?)?.is_empty());
     a.change(|json| json.set(leaf, &json!(2)))?;
@@ -339,7 +339,7 @@ fn use_deepest_json(step: &str) -> Outcome {
         a.merge(&b.save()?)?;
     }
     sync(&mut a, &mut b)?;
-    assert!(Json::clone(&a) == *b && a.get(leaf).is_some());
+    assert!(OrJson::clone(&a) == *b && a.get(leaf).is_some());
     assert_eq!(a.conflicts().len(), 1);
     assert!(format!("{a:?}").contains("deep"));
 
@@ -380,7 +380,7 @@ fn bytes_of_deeper_json_are_refused() -> Outcome {
             ]
             .concat();
             let bytes: Vec<u8> = codes.chunks(2).map(|pair| pair[0] | pair[1] << 4).collect();
-            Document::<Json>::open(&framed(&bytes)).map(drop)
+            Document::<OrJson>::open(&framed(&bytes)).map(drop)
         };
         for level in [&[2, 0, 1, 0][..], &[3, 0, 0, 0, 0, 1, 2, 2, 0]] {
             open(level, 128)?;
@@ -399,7 +399,7 @@ fn bytes_of_deeper_json_are_refused() -> Outcome {
 
 #[test]
 fn replica_outside_a_document_does_not_write_deep_json() {
-    let mut replica = CausalReplica::<Json>::new(ObjectId(1), ReplicaId(1));
+    let mut replica = CausalReplica::<OrJson>::new(ObjectId(1), ReplicaId(1));
     let _delta = replica.change(|json| {
         let too_deep = Err(JsonError::TooDeep { limit: 20 });
         assert_eq!(json.set("", &nested("/k", 21)), too_deep);

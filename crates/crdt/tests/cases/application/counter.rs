@@ -1,24 +1,24 @@
-//! `Counter`.
+//! `TotalWinsCounter`.
 
 use crate::application::register::formats::assert_round_trips;
 use crdt::causal::DotStore;
 use crdt::laws::{Choice, Event, Generated, History, Script, Subject, check_script};
-use crdt::{Causal, CausalReplica, Counter, ObjectId, OrMap, ReplicaId};
+use crdt::{Causal, CausalReplica, ObjectId, OrMap, ReplicaId, TotalWinsCounter};
 use proptest::prelude::*;
 
 use crate::samples::sample;
 
-type Votes = OrMap<u8, Counter>;
+type Votes = OrMap<u8, TotalWinsCounter>;
 
 fn replicas<S: DotStore>() -> [CausalReplica<S>; 2] {
     [1, 2].map(|id| CausalReplica::new(ObjectId(1), ReplicaId(id)))
 }
 
 /// Adds a non-zero amount, or resets.
-struct Counting(CausalReplica<Counter>);
+struct Counting(CausalReplica<TotalWinsCounter>);
 
 impl Subject for Counting {
-    type State = Causal<Counter>;
+    type State = Causal<TotalWinsCounter>;
     type Op = Option<i64>;
     type Value = i128;
 
@@ -105,7 +105,10 @@ fn two_counters_incremented_in_turns_by_two_writers_stay_small() {
         a.join(&b.change(vote)).unwrap();
     }
     assert_eq!(a.state(), b.state());
-    assert_eq!(a.values().map(Counter::value).sum::<i128>(), 5_000 * 5_001);
+    assert_eq!(
+        a.values().map(TotalWinsCounter::value).sum::<i128>(),
+        5_000 * 5_001
+    );
     let size = crdt::encoding::encode(a.state()).unwrap().len();
     assert!(size < 80, "{size} bytes");
 }
@@ -122,15 +125,15 @@ fn increment_concurrent_with_a_removal_keeps_only_its_writers_total() {
     b.join(&add(&mut a, 1)).unwrap();
     a.join(&removed).unwrap();
     assert_eq!(a.state(), b.state());
-    assert_eq!(a.get(&7).map(Counter::value), Some(5));
+    assert_eq!(a.get(&7).map(TotalWinsCounter::value), Some(5));
     a.join(&b.change(|votes| votes.remove(&7))).unwrap();
     let _ = add(&mut a, 2);
-    assert_eq!(a.get(&7).map(Counter::value), Some(2));
+    assert_eq!(a.get(&7).map(TotalWinsCounter::value), Some(2));
 }
 
 #[test]
 fn missing_delta_does_not_count_an_increment_twice() {
-    let [mut a, mut b] = replicas::<Counter>();
+    let [mut a, mut b] = replicas::<TotalWinsCounter>();
     let [first, second, third] = [1, 10, 100].map(|amount| a.change(|n| n.add(amount)));
     for delta in [&third, &first, &third, &second] {
         b.join(delta).unwrap();
@@ -141,7 +144,7 @@ fn missing_delta_does_not_count_an_increment_twice() {
 
 #[test]
 fn change_after_a_read_neither_repeats_nor_resets_the_unobserved_own_total() {
-    let [mut a, mut b] = replicas::<Counter>();
+    let [mut a, mut b] = replicas::<TotalWinsCounter>();
     a.join(&b.change(|n| n.add(100))).unwrap();
     let read = a.read_context();
     b.join(&a.change(|n| n.add(4))).unwrap();
@@ -157,7 +160,7 @@ fn change_after_a_read_neither_repeats_nor_resets_the_unobserved_own_total() {
 
 #[test]
 fn totals_beyond_64_bits_are_exact_and_round_trip() {
-    let [mut a, _] = replicas::<Counter>();
+    let [mut a, _] = replicas::<TotalWinsCounter>();
     let mut expected = 0;
     for amount in [i64::MAX; 3].into_iter().chain([i64::MIN; 7]) {
         let _ = a.change(|n| n.add(amount));
@@ -170,6 +173,6 @@ fn totals_beyond_64_bits_are_exact_and_round_trip() {
 #[test]
 fn forged_totals_saturate() {
     let total = |replica| serde_json::json!([{"replica": replica, "counter": 1}, [0, i64::MAX]]);
-    let counter: Counter = serde_json::from_value([total(1), total(2)].into()).unwrap();
+    let counter: TotalWinsCounter = serde_json::from_value([total(1), total(2)].into()).unwrap();
     assert_eq!(counter.value(), i128::MAX);
 }

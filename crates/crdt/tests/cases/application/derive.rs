@@ -7,14 +7,15 @@ mod semantics;
 
 use crdt::causal::DotStore;
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, Counter, Crdt, Edit, ObjectId, OrMap, Register, ReplicaId,
+    AddWinsSet, Causal, CausalReplica, Crdt, Edit, ObjectId, OrMap, Register, ReplicaId,
+    TotalWinsCounter,
 };
 
 #[derive(Crdt)]
 struct Card {
     title: Register<String>,
     tags: AddWinsSet<String>,
-    votes: Counter,
+    votes: TotalWinsCounter,
 }
 
 #[derive(Crdt)]

@@ -11,7 +11,9 @@ mod undo;
 mod views;
 
 use crdt::view::View as _;
-use crdt::{Counter, Crdt, Document, Edit, Float, List, ObjectId, OneOf, Optional, OrMap};
+use crdt::{
+    Crdt, Document, Edit, Float, ObjectId, OneOf, Optional, OrList, OrMap, TotalWinsCounter,
+};
 use crdt::{RecordList, RecordMap, Register, Text};
 use serde_json::Value;
 
@@ -34,7 +36,7 @@ enum Block {
 #[derive(Crdt)]
 struct Note {
     body: Text,
-    steps: List<Text>,
+    steps: OrList<Text>,
     title: Register<String>,
 }
 
@@ -43,7 +45,7 @@ struct Note {
 struct Book {
     block: OneOf<Block>,
     by_number: RecordMap<u32, Text>,
-    lines: List<Text>,
+    lines: OrList<Text>,
     notes: RecordList<Note>,
     outline: crdt::Tree<Note>,
     status: Register<Status>,
@@ -51,7 +53,7 @@ struct Book {
     tags: crdt::AddWinsSet<u8>,
     texts: OrMap<String, Text>,
     title: Text,
-    votes: Counter,
+    votes: TotalWinsCounter,
 }
 
 type Doc = Document<Book>;

@@ -1,20 +1,20 @@
-//! `Json`.
+//! `OrJson`.
 
 use crate::application::register::formats::assert_round_trips;
 use crdt::causal::DotStore;
 use crdt::document::Paths;
 use crdt::json::{JsonError, MAX_JSON_DEPTH, Step};
 use crdt::laws::{Choices, Generate, Generated, Script, check_script};
-use crdt::{Causal, CausalReplica, Crdt, Edit, Json, ObjectId, ReplicaId};
+use crdt::{Causal, CausalReplica, Crdt, Edit, ObjectId, OrJson, ReplicaId};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::samples::sample;
 
-type Replica = CausalReplica<Json>;
-type Change<'a> = &'a dyn Fn(&mut Edit<'_, Json>) -> Result<(), JsonError>;
+type Replica = CausalReplica<OrJson>;
+type Change<'a> = &'a dyn Fn(&mut Edit<'_, OrJson>) -> Result<(), JsonError>;
 
-fn change(replica: &mut Replica, change: Change<'_>) -> Causal<Json> {
+fn change(replica: &mut Replica, change: Change<'_>) -> Causal<OrJson> {
     replica.change(|doc| change(doc).unwrap())
 }
 
@@ -35,7 +35,7 @@ fn race([a, b]: &mut [Replica; 2], at_a: Change<'_>, at_b: Change<'_>) -> Value 
     a.to_value()
 }
 
-fn conflicts(json: &Json) -> Value {
+fn conflicts(json: &OrJson) -> Value {
     let conflicts = json.conflicts().into_iter();
     conflicts.map(|c| (c.pointer, c.values)).collect()
 }
@@ -77,7 +77,7 @@ proptest! {
 
     #[test]
     fn json_obeys_the_laws_under_proptest(script: Script) {
-        check_script::<Generated<Json>>(&script)?;
+        check_script::<Generated<OrJson>>(&script)?;
     }
 
     #[test]
@@ -85,8 +85,8 @@ proptest! {
         let mut pair = replicas(&values[0]);
         prop_assert_eq!(&pair[1].to_value(), &values[0]);
         for round in 0..6_u64 {
-            let generate = |side: u64| move |doc: &mut Edit<'_, Json>| {
-                Json::generate(doc, &mut Choices::new(seed.wrapping_add(round * 2 + side)));
+            let generate = |side: u64| move |doc: &mut Edit<'_, OrJson>| {
+                OrJson::generate(doc, &mut Choices::new(seed.wrapping_add(round * 2 + side)));
                 Ok(())
             };
             race(&mut pair, &generate(0), &generate(1));
@@ -117,7 +117,7 @@ proptest! {
 
 #[test]
 fn json_obeys_the_laws_under_quickcheck() {
-    let holds: fn(Script) -> bool = |script| check_script::<Generated<Json>>(&script).is_ok();
+    let holds: fn(Script) -> bool = |script| check_script::<Generated<OrJson>>(&script).is_ok();
     quickcheck::QuickCheck::new()
         .tests(sample(2, 12))
         .quickcheck(holds);
@@ -316,36 +316,38 @@ fn decoding_refuses_a_document_that_is_too_deep() {
         .concat()
         .repeat(10_000);
     for error in [
-        serde_json::from_str::<Json>(&text).unwrap_err().to_string(),
-        rmp_serde::from_slice::<Json>(&packed)
+        serde_json::from_str::<OrJson>(&text)
             .unwrap_err()
             .to_string(),
-        (ciborium::from_reader::<Json, _>(&cbor[..]).unwrap_err()).to_string(),
-        (bincode::deserialize::<Json>(&endless).unwrap_err()).to_string(),
+        rmp_serde::from_slice::<OrJson>(&packed)
+            .unwrap_err()
+            .to_string(),
+        (ciborium::from_reader::<OrJson, _>(&cbor[..]).unwrap_err()).to_string(),
+        (bincode::deserialize::<OrJson>(&endless).unwrap_err()).to_string(),
     ] {
         assert!(error.contains("the limit is 20"), "{error}");
     }
-    let error = postcard::from_bytes::<Json>(&[2, 0, 1, 0].repeat(10_000));
+    let error = postcard::from_bytes::<OrJson>(&[2, 0, 1, 0].repeat(10_000));
     assert_eq!(error, Err(postcard::Error::SerdeDeCustom));
 }
 
 #[test]
 fn decoding_refuses_states_that_no_edit_produces() {
     let place = |head| json!([[[{"replica": 1, "counter": 1}, [0, head]]]]);
-    assert!(serde_json::from_value::<Json>(place(json!({"negative": -1}))).is_ok());
+    assert!(serde_json::from_value::<OrJson>(place(json!({"negative": -1}))).is_ok());
     for (state, cause) in [
         (place(json!({"negative": 1})), "a negative integer"),
         (place(json!({"float": "inf"})), "a finite number"),
         (json!([[], []]), "must not be empty"),
         (json!([]), "invalid length 0"),
     ] {
-        let error = serde_json::from_value::<Json>(state).unwrap_err();
+        let error = serde_json::from_value::<OrJson>(state).unwrap_err();
         assert!(error.to_string().contains(cause), "{error}");
     }
 }
 
 #[test]
 fn place_is_thread_safe_and_takes_at_most_72_bytes() {
-    let _: &(dyn Send + Sync) = &Json::default();
-    assert!(size_of::<Json>() <= 72, "{}", size_of::<Json>());
+    let _: &(dyn Send + Sync) = &OrJson::default();
+    assert!(size_of::<OrJson>() <= 72, "{}", size_of::<OrJson>());
 }

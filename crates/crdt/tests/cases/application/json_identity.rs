@@ -3,15 +3,15 @@
 use crdt::causal::DotStore;
 use crdt::json::{JsonError, MAX_JSON_DEPTH};
 use crdt::laws::Choices;
-use crdt::{Causal, CausalReplica, Edit, Json, ObjectId, ReplicaId};
+use crdt::{Causal, CausalReplica, Edit, ObjectId, OrJson, ReplicaId};
 use serde_json::{Value, json};
 
 use crate::samples::sample;
 
-type Replica = CausalReplica<Json>;
-type Change<'a> = &'a dyn Fn(&mut Edit<'_, Json>) -> Result<(), JsonError>;
+type Replica = CausalReplica<OrJson>;
+type Change<'a> = &'a dyn Fn(&mut Edit<'_, OrJson>) -> Result<(), JsonError>;
 
-fn change(replica: &mut Replica, change: Change<'_>) -> Causal<Json> {
+fn change(replica: &mut Replica, change: Change<'_>) -> Causal<OrJson> {
     replica.change(|doc| change(doc).unwrap())
 }
 
@@ -134,7 +134,7 @@ fn setting_an_item_replaces_it_only_if_its_id_differs() {
 
 #[test]
 fn concurrently_written_coordinates_stay_a_pair() {
-    let write = |x: u8| move |doc: &mut Edit<'_, Json>| doc.set("", &json!([x, x + 1]));
+    let write = |x: u8| move |doc: &mut Edit<'_, OrJson>| doc.set("", &json!([x, x + 1]));
     assert_eq!(
         race(&write(10), &write(20), &write(30)).to_value(),
         json!([30, 31])
@@ -210,7 +210,7 @@ fn writes_after_stale_reads_converge_and_set_then_gives_the_value() {
                 };
                 let new: Value = (0..len).map(item).collect();
                 let how = choices.pick(6);
-                let write = |doc: &mut Edit<'_, Json>| match how {
+                let write = |doc: &mut Edit<'_, OrJson>| match how {
                     0 | 1 => doc.replace("", &new).unwrap(),
                     _ => doc.set("", &new).unwrap(),
                 };

@@ -4,7 +4,7 @@ use crdt::causal::{CausalContext, DotStore as _};
 use crdt::document::DocumentError;
 use crdt::lattice::Difference as _;
 use crdt::laws::Choices;
-use crdt::{CausalReplica, Document, Json, Lattice as _};
+use crdt::{CausalReplica, Document, Lattice as _, OrJson};
 use crdt::{ObjectId, ReplicaId};
 use serde_json::{Value, json};
 
@@ -12,8 +12,8 @@ fn wide(value: &Value) -> Value {
     (0..8).map(|key| (key.to_string(), value.clone())).collect()
 }
 
-fn with(pointer: &str, number: u8) -> Document<Json> {
-    let mut document = Document::<Json>::new_with_random(ObjectId(1), 7);
+fn with(pointer: &str, number: u8) -> Document<OrJson> {
+    let mut document = Document::<OrJson>::new_with_random(ObjectId(1), 7);
     document
         .change(|json| json.set(pointer, &number.into()))
         .unwrap();
@@ -23,7 +23,7 @@ fn with(pointer: &str, number: u8) -> Document<Json> {
 #[test]
 fn indices_of_small_maps_follow_local_changes_and_reordered_deltas() {
     let record = wide(&json!([1, 2]));
-    let mut ends = [1, 2].map(|id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id)));
+    let mut ends = [1, 2].map(|id| CausalReplica::<OrJson>::new(ObjectId(1), ReplicaId(id)));
     let mut all = ends[0].change(|json| json.set("", &wide(&wide(&record))));
     ends[1].join(&all).unwrap();
     let mut choices = Choices::new(1);
@@ -63,7 +63,7 @@ fn merge_of_a_twice_as_deep_file_allocates_under_three_times_as_often() {
     let [half, full] = [64, 128].map(|depth| {
         let pointer = "/a".repeat(depth);
         let mut here = with(&pointer, 1);
-        let mut there = Document::<Json>::open(&here.save().unwrap()).unwrap();
+        let mut there = Document::<OrJson>::open(&here.save().unwrap()).unwrap();
         there.change(|json| json.set(&pointer, &json!(2))).unwrap();
         let file = there.save().unwrap();
         allocation_counter::measure(|| assert_eq!(here.merge(&file).unwrap().len(), 1)).count_total
@@ -73,7 +73,7 @@ fn merge_of_a_twice_as_deep_file_allocates_under_three_times_as_often() {
 
 #[test]
 fn reused_dot_is_found_under_the_same_and_under_another_key() {
-    let mut reader = Document::<Json>::open(&with("/a/b", 1).save().unwrap()).unwrap();
+    let mut reader = Document::<OrJson>::open(&with("/a/b", 1).save().unwrap()).unwrap();
     for twin in [with("/a/b", 2), with("/a/c", 1), with("/c/b", 1)] {
         let merged = reader.merge(&twin.save().unwrap());
         assert!(matches!(merged, Err(DocumentError::ReplicaIdReused { .. })));

@@ -1,4 +1,4 @@
-//! `List`: editing, moves, concurrency, laws and bytes.
+//! `OrList`: editing, moves, concurrency, laws and bytes.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,12 @@ use crdt::causal::DotStore as _;
 use crdt::document::Paths;
 use crdt::laws::{Choices, Generate};
 use crdt::sequence::PositionError;
-use crdt::{Causal, CausalReplica, Crdt as _, Edit, List, OrMap, Text};
+use crdt::{Causal, CausalReplica, Crdt as _, Edit, OrList, OrMap, Text};
 
 use crate::application::text::bytes::{mutations, round_trip};
 use crate::application::text::{check_laws, exchange, rebuilt, replica};
 
-type Words = List<Text>;
+type Words = OrList<Text>;
 type Change = fn(&mut Edit<'_, Words>);
 
 fn read(list: &Words) -> String {
@@ -165,7 +165,7 @@ fn concurrent_operations_have_the_documented_outcomes() {
 
 #[test]
 fn item_that_outlived_a_removal_stays_when_its_value_becomes_empty() {
-    let [mut a, mut b] = [1, 2].map(replica::<List<crdt::EnableWinsFlag>>);
+    let [mut a, mut b] = [1, 2].map(replica::<OrList<crdt::EnableWinsFlag>>);
     b.join(&a.change(|list| list.push(|_| {}))).unwrap();
     let _delta = a.change(|list| list.remove(0).unwrap());
     let _delta = b.change(|list| list.update(0, |flag| flag.enable()).unwrap());
@@ -279,7 +279,7 @@ fn list_round_trips_and_mutated_bytes_are_rejected_or_editable() {
 /// Giving the first of them a position discards the index, and the new index lists the others again.
 #[test]
 fn items_that_outlive_their_list_appear_once_after_an_insertion_behind_them() {
-    type Lists = OrMap<u8, List<crdt::Register<u8>>>;
+    type Lists = OrMap<u8, OrList<crdt::Register<u8>>>;
     let [mut a, mut b] = [1, 2].map(replica::<Lists>);
     let pushed = a.change(|lists| {
         lists.update(0, |list| (0..3).for_each(|n| list.push(|item| item.set(n))));

@@ -15,7 +15,7 @@ use crdt::encoding::EnvelopeError;
 use crdt::laws::Sample;
 use crdt::sequence::Unit;
 use crdt::view::{Observer, View as _};
-use crdt::{Causal, Crdt, Document, Edit, List};
+use crdt::{Causal, Crdt, Document, Edit, OrList};
 use crdt::{Merge, Merged, ObjectId, OneOf, OrMap, RecordList, Text, Tree};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -69,7 +69,7 @@ struct Party {
     guests: Merged<Guests>,
     tags: Merged<Tags>,
     counts: OrMap<u8, Merged<GCounter>>,
-    cards: List<Card>,
+    cards: OrList<Card>,
     records: RecordList<Card>,
     outline: Tree<Card>,
     venue: OneOf<Venue>,

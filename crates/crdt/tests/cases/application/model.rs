@@ -8,7 +8,7 @@
 //! situations, all of which the default run and any run of 2,000 or more histories must reach.
 //!
 //! A history skips a JSON `set` whose items can be matched in several ways. The model has no undo
-//! for `Json`, `OneOf` and counters, which [`turns`](super::turns) covers, or for a change whose
+//! for `OrJson`, `OneOf` and counters, which [`turns`](super::turns) covers, or for a change whose
 //! edits cancel each other.
 //!
 //! `MODEL_SEEDS=0..100000` selects the histories, and `MODEL_SEEDS=7..8` replays one.

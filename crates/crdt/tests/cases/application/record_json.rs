@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use crdt::json::{JsonError, Step, text};
 use crdt::laws::check_document_script;
 use crdt::view::View as _;
-use crdt::{Doc, Document, Edit, Json, ObjectId, RecordJson};
+use crdt::{Doc, Document, Edit, ObjectId, OrJson, RecordJson};
 use serde_json::{Value, json};
 
 use crate::samples::{check_scripts, sample};
@@ -320,7 +320,7 @@ fn second_template_adds_a_key_once_and_leaves_the_columns() {
 
 #[test]
 fn copies_of_a_json_document_keep_its_texts_and_merge_without_duplicates() {
-    let mut old = Doc::<Json>::new().unwrap();
+    let mut old = Doc::<OrJson>::new().unwrap();
     old.change(|it| it.set("/todo", &json!([{"id": "a"}])))
         .unwrap();
     old.change(|it| it.set_text("/todo/0/title", "Plan"))

@@ -98,7 +98,7 @@ fn all_short_histories_agree_with_the_oracle() {
 fn no_increment_counts_twice_in_concurrent_histories() {
     run_seeds(28, |seed, turns| {
         let field = ["resettable", "counter"][seed % 2];
-        // An app that lacks the field cannot tell two totals of one `Counter` writer apart.
+        // An app that lacks the field cannot tell two totals of one `TotalWinsCounter` writer apart.
         let mut team = random_team(seed, field, field == "resettable");
         turns
             .iter()

@@ -5,14 +5,14 @@ use crdt::document::SavePoint;
 use crdt::laws::{Choices, Generate as _};
 use crdt::sequence::Unit;
 use crdt::view::Observer;
-use crdt::{Document, Edit, Json, ObjectId, OrMap, ReplicaId};
+use crdt::{Document, Edit, ObjectId, OrJson, OrMap, ReplicaId};
 use serde_json::json;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::samples::sample;
 
-fn empty() -> Document<Json> {
-    Document::<Json>::new_with_random(ObjectId(1), 7)
+fn empty() -> Document<OrJson> {
+    Document::<OrJson>::new_with_random(ObjectId(1), 7)
 }
 
 fn sets() -> Document<OrMap<u8, DotSet>> {
@@ -30,7 +30,7 @@ fn readers_that_start_at_any_change_miss_nothing() {
         for step in 0..30 {
             for document in [&mut late, &mut logged] {
                 let choices = &mut Choices::new(100 * start + step);
-                document.change(|json| (0..3).for_each(|_| Json::generate(json, choices)));
+                document.change(|json| (0..3).for_each(|_| OrJson::generate(json, choices)));
             }
             assert_eq!(*late, *logged, "start {start}, step {step}");
             if step >= start
@@ -43,7 +43,10 @@ fn readers_that_start_at_any_change_miss_nothing() {
                 saved = chunk.saved;
             }
         }
-        assert_eq!(Document::<Json>::open(&file).unwrap().save(), logged.save());
+        assert_eq!(
+            Document::<OrJson>::open(&file).unwrap().save(),
+            logged.save()
+        );
     }
 }
 
@@ -51,7 +54,7 @@ fn readers_that_start_at_any_change_miss_nothing() {
 fn change_without_a_reader_allocates_less() {
     let mut document = empty();
     let value = json!({"a": {"b": [1, 2]}});
-    let count = |document: &mut Document<Json>| {
+    let count = |document: &mut Document<OrJson>| {
         let change = || document.change(|json| json.replace("", &value)).unwrap();
         allocation_counter::measure(change).count_total
     };

@@ -11,7 +11,10 @@ mod schemas;
 use crdt::counter::{GCounter, ResettableCounter};
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::object_id;
-use crdt::{AddWinsSet, Counter, Crdt, DisableWinsFlag, Doc, Document, EnableWinsFlag, Json, List};
+use crdt::{
+    AddWinsSet, Crdt, DisableWinsFlag, Doc, Document, EnableWinsFlag, OrJson, OrList,
+    TotalWinsCounter,
+};
 use crdt::{Merged, MvCell, OneOf, Optional, OrMap, RecordJson, RecordList, RecordMap, Register};
 use crdt::{RemoveWinsSet, RichText, Text, Tree, Unknown};
 use std::ops::Range;
@@ -32,7 +35,7 @@ struct Card2 {
     title: Text,
     kind: OneOf<Kind>,
     #[crdt(added)]
-    votes: Counter,
+    votes: TotalWinsCounter,
     #[crdt(added)]
     due: Due2,
     rest: Unknown,
@@ -43,7 +46,7 @@ struct Card {
     title: Text,
     kind: OneOf<Kind>,
     #[crdt(added)]
-    votes: Counter,
+    votes: TotalWinsCounter,
     #[crdt(added)]
     due: Due,
     #[crdt(added)]
@@ -85,12 +88,12 @@ enum Kind {
 /// Every built-in field type.
 #[derive(Crdt)]
 struct Every {
-    counter: Counter,
+    counter: TotalWinsCounter,
     exact: ResettableCounter,
     flags: (EnableWinsFlag, DisableWinsFlag),
-    json: Json,
+    json: OrJson,
     kind: OneOf<Kind>,
-    list: List<Text>,
+    list: OrList<Text>,
     merged: Merged<GCounter>,
     optional: Optional<Text>,
     record_json: RecordJson,
@@ -109,7 +112,7 @@ const EVERY_FIELDS: usize = 16;
 #[derive(Crdt)]
 struct Board<C> {
     cards: RecordList<C>,
-    list: List<C>,
+    list: OrList<C>,
     map: OrMap<bool, C>,
     records: RecordMap<bool, C>,
     tree: Tree<C>,

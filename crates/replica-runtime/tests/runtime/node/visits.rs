@@ -1,7 +1,7 @@
 //! The operations for all tests of `Edits`. Each further type would compile the protocol again.
 
 use replica::CausalWrite;
-use replica_runtime::crdt::{AddWinsSet, Counter, Edit, Text};
+use replica_runtime::crdt::{AddWinsSet, Edit, Text, TotalWinsCounter};
 use serde::{Deserialize, Serialize, Serializer, ser};
 
 /// A visitor whose `Serialize` panics.
@@ -53,7 +53,7 @@ pub(super) enum Visit {
 }
 
 impl CausalWrite for Visit {
-    type Store = (Counter, (AddWinsSet<Visitor>, Text));
+    type Store = (TotalWinsCounter, (AddWinsSet<Visitor>, Text));
 
     fn apply(&self, visits: &mut Edit<'_, Self::Store>) -> bool {
         match *self {

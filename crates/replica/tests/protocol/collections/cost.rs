@@ -6,7 +6,8 @@ use bytes::Bytes;
 use crdt::causal::{CausalContext, Cell, Clear, Dot, DotSet, DotStore, Knows, live_digest};
 use crdt::encoding::InvalidBytes;
 use crdt::{
-    AddWinsSet, CausalReplica, Counter, Edit, Lattice as _, ObjectId, OrMap, ReplicaId, Timestamp,
+    AddWinsSet, CausalReplica, Edit, Lattice as _, ObjectId, OrMap, ReplicaId, Timestamp,
+    TotalWinsCounter,
 };
 use replica::policies::expiring::{Condition, Expiring};
 use replica::policies::table::FieldMap;
@@ -213,7 +214,7 @@ fn change_set(set: &mut Edit<'_, Set>, n: u32, adds: bool) {
 
 #[test]
 fn change_of_a_set_in_a_tuple_does_not_depend_on_its_size() {
-    check::<(Counter, Set)>(1, |record, n, adds| {
+    check::<(TotalWinsCounter, Set)>(1, |record, n, adds| {
         if !adds {
             record.first().add(1);
         }

@@ -1,12 +1,12 @@
 //! Short lists whose order is that of their IDs. They need no index, which would take about 1 KB.
 
-use super::List;
+use super::OrList;
 use crate::sequence::run::{Anchor, Content, Side};
 
 /// The most items for which checking the positions on each access is cheap enough.
 const MAX_ITEMS: usize = 16;
 
-impl<T> List<T> {
+impl<T> OrList<T> {
     /// Returns `true` if the list has no index, and shows all its items in the order of their IDs.
     pub(super) fn is_appended(&self) -> bool {
         self.appending_anchor().is_some()
@@ -41,7 +41,7 @@ mod tests {
     use crate::causal::{CausalReplica, DotSet, Edit, ObjectId, ReplicaId};
     use crate::traits::{Choices, Generate as _};
 
-    type Flags = List<DotSet>;
+    type Flags = OrList<DotSet>;
 
     fn edit(list: &mut Edit<'_, Flags>, seed: u64) {
         let choices = &mut Choices::new(seed);

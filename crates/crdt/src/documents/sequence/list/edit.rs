@@ -2,14 +2,14 @@
 
 use alloc::vec::Vec;
 
-use super::{Items, List};
+use super::{Items, OrList};
 use crate::causal::{CausalContext, Crdt, Dot, DotStore as _, Edit};
 use crate::sequence::PositionError;
 use crate::sequence::position::{ITEM_SIZE, check};
 use crate::sequence::run::{Anchor, Content, Run};
 use crate::sequence::runs::Runs;
 
-impl<T: Crdt> Edit<'_, List<T>> {
+impl<T: Crdt> Edit<'_, OrList<T>> {
     /// Inserts an empty item before the item at `index`, applies `change` to it, and returns the
     /// closure's result.
     ///
@@ -113,7 +113,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
             });
         }
         if !new.is_bottom() {
-            let change = List::new((new, Items::default()));
+            let change = OrList::new((new, Items::default()));
             for list in [list, delta] {
                 list.join(&CausalContext::default(), &change, obsolete);
             }

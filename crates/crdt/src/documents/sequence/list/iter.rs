@@ -3,12 +3,12 @@
 use core::iter::FusedIterator;
 use core::ops::{Index, Range};
 
-use super::List;
+use super::OrList;
 
-/// An iterator over the items of a [`List`], in list order. Each step takes O(log n) time.
+/// An iterator over the items of an [`OrList`], in list order. Each step takes O(log n) time.
 #[derive(Debug, Clone)]
 pub struct ListIter<'a, T> {
-    list: &'a List<T>,
+    list: &'a OrList<T>,
     indices: Range<usize>,
 }
 
@@ -34,7 +34,7 @@ impl<T> ExactSizeIterator for ListIter<'_, T> {}
 
 impl<T> FusedIterator for ListIter<'_, T> {}
 
-impl<'a, T> IntoIterator for &'a List<T> {
+impl<'a, T> IntoIterator for &'a OrList<T> {
     type Item = &'a T;
     type IntoIter = ListIter<'a, T>;
 
@@ -46,13 +46,13 @@ impl<'a, T> IntoIterator for &'a List<T> {
     }
 }
 
-impl<T> Index<usize> for List<T> {
+impl<T> Index<usize> for OrList<T> {
     type Output = T;
 
     /// Returns the item at `index`.
     ///
     /// # Panics
-    /// If the index is out of range, as a slice does. [`List::get`] returns `None` instead.
+    /// If the index is out of range, as a slice does. [`OrList::get`] returns `None` instead.
     #[track_caller]
     fn index(&self, index: usize) -> &T {
         match self.get(index) {

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::List;
+use super::OrList;
 use super::index::Positions;
 use crate::causal::{CausalContext, Dot, DotSet, DotStore as _, Edit};
 use crate::collections::sort::{collect_tree, sort_by_key};
@@ -34,7 +34,7 @@ impl Move {
     }
 }
 
-impl<T: Undo> Undo for List<T> {
+impl<T: Undo> Undo for OrList<T> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let mut all = self.inverse_of_positions(old, dots);
         for (&id, entries @ [before, after]) in self.store.1.changed_since(&old.store.1, dots) {
@@ -76,16 +76,16 @@ impl<T: Undo> Undo for List<T> {
 
 impl<T: Undo> Undo for RecordList<T> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        List::inverse(self, old, dots)
+        OrList::inverse(self, old, dots)
             .nested(|inverse, edit: &mut Edit<'_, Self>| inverse.apply(&mut edit.list()))
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
-        List::restore_into(self, &mut edit.list());
+        OrList::restore_into(self, &mut edit.list());
     }
 }
 
-impl<T: Undo> List<T> {
+impl<T: Undo> OrList<T> {
     /// Returns the edit that removes a record, which a step has inserted with `content`.
     fn inverse_of_record(id: Dot, content: Inverse<T>) -> Inverse<Self> {
         Inverse::new(move |edit: &mut Edit<'_, Self>| {

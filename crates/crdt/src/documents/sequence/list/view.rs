@@ -5,7 +5,7 @@ use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use serde_json::Value;
 
-use super::List;
+use super::OrList;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
 use crate::collections::sort::sort_unstable_by_key;
 use crate::sequence::RecordList;
@@ -13,7 +13,7 @@ use crate::sequence::matching::{ItemChange, item_changes};
 use crate::sequence::run::Run;
 use crate::traits::view::{Action, Patches, View, ViewError, each_item, write};
 
-impl<T: View> View for List<T> {
+impl<T: View> View for OrList<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
         let view = |(index, item): (usize, &T)| item.to_json().map_err(|error| error.inside(index));
         self.iter().enumerate().map(view).collect()
@@ -94,15 +94,15 @@ impl<T: View> View for List<T> {
 
 impl<T: View> View for RecordList<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
-        List::to_json(self)
+        OrList::to_json(self)
     }
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
-        List::write_json(&mut edit.list(), json)
+        OrList::write_json(&mut edit.list(), json)
     }
 
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
-        List::copy_contents(self, &mut edit.list())
+        OrList::copy_contents(self, &mut edit.list())
     }
 
     fn diff(
@@ -111,15 +111,15 @@ impl<T: View> View for RecordList<T> {
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        List::diff(self, old, dots, patches)
+        OrList::diff(self, old, dots, patches)
     }
 
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
-        List::write_changes(&mut edit.list(), old, new)
+        OrList::write_changes(&mut edit.list(), old, new)
     }
 }
 
-impl<T: View> List<T> {
+impl<T: View> OrList<T> {
     /// Adds the items whose positions may have changed to `ids`. Returns `false` if the others may
     /// have another order.
     fn add_positioned(&self, old: &Self, dots: &CausalContext, ids: &mut BTreeSet<Dot>) -> bool {

@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 use crdt::causal::{DotSet, DotStore as _};
 use crdt::encoding::{Enveloped, Shape};
 use crdt::laws::Generate;
-use crdt::{AddWinsSet, Crdt, Document, List, MvCell, ObjectId, OrMap};
+use crdt::{AddWinsSet, Crdt, Document, MvCell, ObjectId, OrList, OrMap};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -69,7 +69,7 @@ fn struct_that_contains_itself_through_a_list_is_lawful_and_can_be_saved() {
     #[derive(Crdt)]
     struct Outline {
         text: MvCell<u8>,
-        children: List<Outline>,
+        children: OrList<Outline>,
     }
     check_seeded(
         crdt::laws::check::<Outline>,

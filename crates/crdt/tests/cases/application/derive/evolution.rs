@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use crdt::encoding::{EnvelopeError, MAX_ENVELOPE_DEPTH, Shape, decode, encode};
-use crdt::{AddWinsSet, Causal, Counter, Crdt, Edit, MvCell, OrMap};
+use crdt::{AddWinsSet, Causal, Crdt, Edit, MvCell, OrMap, TotalWinsCounter};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ struct Note {
 #[derive(Crdt)]
 #[crdt(rename = "Note")]
 struct Memo {
-    likes: Counter,
+    likes: TotalWinsCounter,
     tags: AddWinsSet<u8>,
     #[crdt(rename = "title")]
     heading: MvCell<String>,

@@ -4,7 +4,7 @@ mod refusals;
 
 use crdt::document::{DocumentError, Segment};
 use crdt::encoding::Shape;
-use crdt::{Counter, Crdt, Document, List, Register, Text};
+use crdt::{Crdt, Document, OrList, Register, Text, TotalWinsCounter};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -14,14 +14,14 @@ use crate::samples::sample;
 
 #[derive(Crdt)]
 struct Card {
-    votes: Counter,
+    votes: TotalWinsCounter,
     notes: Text,
 }
 
 #[derive(Crdt)]
 struct Board {
     title: Register<String>,
-    cards: List<Card>,
+    cards: OrList<Card>,
     labels: crdt::AddWinsSet<String>,
 }
 
@@ -281,8 +281,8 @@ fn edits_of_a_refusing_client_reach_a_stateless_server_at_once() -> Outcome {
 
 #[test]
 fn compact_keystroke_takes_two_short_messages() -> Outcome {
-    let mut a = Document::<List<Card>>::new()?;
-    let mut b = Document::<List<Card>>::open(&a.save()?)?;
+    let mut a = Document::<OrList<Card>>::new()?;
+    let mut b = Document::<OrList<Card>>::open(&a.save()?)?;
     a.change(|cards| cards.push(|card| card.notes().push_str(&"word ".repeat(200))));
     for first_limit in [50, 60] {
         sync(&mut a, &mut b)?;

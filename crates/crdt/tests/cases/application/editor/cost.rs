@@ -7,7 +7,7 @@ use crdt::sequence::Unit;
 use crdt::view::{Observer, View, ViewError};
 use serde::{Deserialize, Serialize};
 
-use super::{Crdt, Document, Edit, List, OrMap, Text, Value};
+use super::{Crdt, Document, Edit, OrList, OrMap, Text, Value};
 
 thread_local! {
     static VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
@@ -91,9 +91,10 @@ fn sync<T: Crdt + Shape + Serialize + serde::de::DeserializeOwned>(
 
 /// Returns the visits for receiving a write in a list and a write beside it, with their patches.
 fn visits(items: usize) -> usize {
-    let mut sender = Document::<(List<Counted>, Counted)>::new().unwrap();
+    let mut sender = Document::<(OrList<Counted>, Counted)>::new().unwrap();
     sender.change(|all| (0..items).for_each(|_| all.first().push(write)));
-    let mut receiver = Document::<(List<Counted>, Counted)>::open(&sender.save().unwrap()).unwrap();
+    let mut receiver =
+        Document::<(OrList<Counted>, Counted)>::open(&sender.save().unwrap()).unwrap();
     let mut observer = Observer::new(&receiver, Unit::Char);
     // The first rounds compare digests and build the indices.
     for _ in 0..3 {

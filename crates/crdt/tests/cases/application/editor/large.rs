@@ -3,7 +3,7 @@
 use allocation_counter::measure;
 use crdt::laws::{Choices, Generate as _};
 use crdt::view::View as _;
-use crdt::{Crdt, Doc, Document, Edit, List, ObjectId, OrMap, RecordList, Text};
+use crdt::{Crdt, Doc, Document, Edit, ObjectId, OrList, OrMap, RecordList, Text};
 use serde_json::Value;
 
 use super::{Note, NoteEdit as _};
@@ -11,7 +11,7 @@ use crate::samples::sample;
 
 #[derive(Crdt)]
 struct Shelf {
-    lines: List<Text>,
+    lines: OrList<Text>,
     notes: RecordList<Note>,
     texts: OrMap<String, Text>,
 }

@@ -1,6 +1,6 @@
 //! The laws of documents, under each framework.
 
-use crdt::Json;
+use crdt::OrJson;
 use crdt::laws::{Sample, Script, check_document, check_document_script};
 use quickcheck::{Gen, QuickCheck};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ fn all_field_types_obey_the_laws_under_proptest() {
 
 #[test]
 fn json_obeys_the_laws_under_proptest() {
-    check_scripts([2, 256], check_document_script::<Json>);
+    check_scripts([2, 256], check_document_script::<OrJson>);
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn many_concurrent_edits_arrive_as_positions_and_never_as_a_whole_list() {
         for doc in [&mut a, &mut b] {
             doc.change(|book| {
                 for _ in 0..edits {
-                    List::generate(&mut book.lines(), &mut choices);
+                    OrList::generate(&mut book.lines(), &mut choices);
                     Text::generate(&mut book.title(), &mut choices);
                 }
             });

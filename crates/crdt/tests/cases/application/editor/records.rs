@@ -145,7 +145,7 @@ fn variants_are_stored_by_name_and_an_unknown_one_is_refused() {
         Type,
         #[crdt(rename = "Paragraph")]
         PlainText(T),
-        Quote(List<OneOf<Self>>),
+        Quote(OrList<OneOf<Self>>),
     }
     let mut newer = CausalReplica::<OneOf<Newer<Text>>>::new(ObjectId(1), ReplicaId(1));
     let read = |delta| serde_json::from_value::<Causal<OneOf<Block>>>(json!(delta));
@@ -175,7 +175,7 @@ fn program_that_lacks_a_variant_still_delivers_its_own_edits() {
     #[crdt(rename = "Book")]
     struct OldBook {
         status: Register<OldStatus>,
-        votes: Counter,
+        votes: TotalWinsCounter,
     }
     let [mut new] = copies(&json!({"status": {"Done": {"hours": 1}}}));
     let mut old = Document::<OldBook>::with_id(new.id()).unwrap();

@@ -100,7 +100,7 @@ fn structs_that_contain_each_other_have_views_on_request() {
     #[derive(Crdt)]
     struct Folder {
         #[crdt(recursive, view)]
-        links: List<Link>,
+        links: OrList<Link>,
     }
     #[derive(Crdt)]
     struct Link {

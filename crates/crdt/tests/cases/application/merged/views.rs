@@ -148,7 +148,7 @@ fn value_whose_serialisation_fails_is_reported_with_its_place() {
     }
     #[derive(Crdt)]
     struct Safe {
-        boxes: OrMap<u8, List<Register<Secret>>>,
+        boxes: OrMap<u8, OrList<Register<Secret>>>,
     }
 
     let mut safe = crdt::CausalReplica::<Safe>::new(ObjectId(1), crdt::ReplicaId(1));

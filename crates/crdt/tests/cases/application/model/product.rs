@@ -1,6 +1,6 @@
 //! The document type under test, and the calls that each operation stands for.
 
-use crdt::{AddWinsSet, Counter, Crdt, Edit, Json, List, OneOf, Optional, OrMap};
+use crdt::{AddWinsSet, Crdt, Edit, OneOf, Optional, OrJson, OrList, OrMap, TotalWinsCounter};
 use crdt::{RecordList, RecordMap, Register, Text};
 
 use super::operation::{Fields, JsonOp, Op, Type};
@@ -11,8 +11,8 @@ pub(super) struct Board {
     card: Card,
     cards: RecordList<Card>,
     cover: OneOf<Cover>,
-    pub(super) json: Json,
-    lists: OrMap<String, List<Card>>,
+    pub(super) json: OrJson,
+    lists: OrMap<String, OrList<Card>>,
     pinned: Optional<Card>,
 }
 
@@ -21,7 +21,7 @@ pub(super) struct Card {
     body: Text,
     rank: Register<u64>,
     tags: AddWinsSet<String>,
-    votes: Counter,
+    votes: TotalWinsCounter,
 }
 
 #[derive(Crdt)]
@@ -107,12 +107,12 @@ interpreter!(set(edit: AddWinsSet<String>) {
     Op::Clear => edit.clear(),
 });
 
-interpreter!(counter(edit: Counter) {
+interpreter!(counter(edit: TotalWinsCounter) {
     Op::Add(amount) => edit.add(*amount),
     Op::Clear => edit.reset(),
 });
 
-interpreter!(list(edit: List<Card>) {
+interpreter!(list(edit: OrList<Card>) {
     Op::Insert(index, op) => edit.insert(*index, |it| card(it, op)).unwrap(),
     Op::Update(index, op) => edit.update(*index, |it| card(it, op)).unwrap(),
     Op::Move(from, to) => edit.move_item(*from, *to).unwrap(),
@@ -128,7 +128,7 @@ interpreter!(record_list(edit: RecordList<Card>) {
     Op::Clear => edit.clear(),
 });
 
-interpreter!(or_map(edit: OrMap<String, List<Card>>) {
+interpreter!(or_map(edit: OrMap<String, OrList<Card>>) {
     Op::In(key, op) => edit.update(key.to_string(), |it| list(it, op)),
     Op::Remove(key) => edit.remove(*key),
     Op::Clear => edit.clear(),
@@ -145,7 +145,7 @@ interpreter!(optional(edit: Optional<Card>) {
     Op::Clear => edit.remove(),
 });
 
-interpreter!(json(edit: Json) {
+interpreter!(json(edit: OrJson) {
     Op::Json(at, op) => match op {
         JsonOp::Set(value) => edit.set(at.as_str(), value),
         JsonOp::Replace(value) => edit.replace(at.as_str(), value),

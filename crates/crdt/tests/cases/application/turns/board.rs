@@ -1,7 +1,9 @@
 //! Every field type in every container: how a user reads it, and the edits that a user makes.
 
 use crdt::view::View as _;
-use crdt::{AddWinsSet, Counter, Crdt, DisableWinsFlag, Edit, EnableWinsFlag, GSet, Json, List};
+use crdt::{
+    AddWinsSet, Crdt, DisableWinsFlag, Edit, EnableWinsFlag, GSet, OrJson, OrList, TotalWinsCounter,
+};
 use crdt::{Merged, MvCell, OneOf, Optional, OrMap, RecordJson, RecordList, RecordMap, Register};
 use crdt::{RemoveWinsSet, ResettableCounter, RichText, Text, Tree, Unknown};
 use serde_json::{Value, json};
@@ -66,7 +68,7 @@ pub(super) struct Page {
 
 record!(Board<C>, CONTAINERS, choose_container, {
     alone: C,
-    list: List<C>,
+    list: OrList<C>,
     one_of: OneOf<Block<C>>,
     optional: Optional<C>,
     or_map: OrMap<u8, C>,
@@ -79,10 +81,10 @@ record!(Card, FIELDS, choose_field, {
     title: Text,
     #[crdt(added)] block: OneOf<Block<Text>>,
     #[crdt(added)] cell: MvCell<u8>,
-    #[crdt(added)] counter: Counter,
+    #[crdt(added)] counter: TotalWinsCounter,
     #[crdt(added)] disabled: DisableWinsFlag,
     #[crdt(added)] flag: EnableWinsFlag,
-    #[crdt(added)] json: Json,
+    #[crdt(added)] json: OrJson,
     #[crdt(added)] lines: RecordList<Text>,
     #[crdt(added)] merged: Merged<GSet<u32>>,
     #[crdt(added)] record_json: RecordJson,
@@ -171,7 +173,7 @@ fields! {
         let element = chooser.pick_some(1, 2) as u8;
         if chooser.pick(2) == 0 { edit.add(element) } else { edit.remove(element) }
     };
-    Counter, ResettableCounter: |this| increments(this.value()), |edit, chooser| {
+    TotalWinsCounter, ResettableCounter: |this| increments(this.value()), |edit, chooser| {
         if chooser.pick_some(2, 5) == 1 { edit.reset() } else { edit.add(chooser.amount()) }
     };
     Merged<GSet<u32>>: |this| Plain::new(Kind::Merged, this.iter()), |edit, chooser| {
@@ -194,7 +196,7 @@ fields! {
             }
         }
     };
-    Json, RecordJson: |this| json_value(&this.to_value()), |edit, chooser| {
+    OrJson, RecordJson: |this| json_value(&this.to_value()), |edit, chooser| {
         if edit.to_value().is_null() {
             edit.set("", &json!({})).unwrap();
         }
@@ -293,7 +295,7 @@ macro_rules! lists {
     };
 }
 
-lists!(List, RecordList);
+lists!(OrList, RecordList);
 
 impl<C: Field> Field for Tree<C> {
     fn read(&self) -> Plain {

@@ -149,7 +149,7 @@ fn restored_word_keeps_the_format_that_a_concurrent_edit_frees() -> TestResult {
 #[test]
 fn deep_json_is_restored() -> TestResult {
     let deep = (0..127).fold(serde_json::json!(1), |it, _| serde_json::json!([it]));
-    let mut doc = Doc::<Json>::new()?;
+    let mut doc = Doc::<OrJson>::new()?;
     doc.change(|it| it.set("", &deep))?;
     let version = doc.save()?;
     doc.change(|it| it.set("", &true.into()))?;

@@ -28,15 +28,15 @@ fn unsafe_change_is_rejected_with_the_name_of_its_field() {
     #[derive(Crdt)]
     #[crdt(rename = "Due")]
     struct Retyped {
-        day: Counter,
+        day: TotalWinsCounter,
     }
     #[derive(Crdt)]
     #[crdt(rename = "Due")]
     struct Extended {
         day: Register<u8>,
         #[crdt(added)]
-        hour: Counter,
-        minute: Counter,
+        hour: TotalWinsCounter,
+        minute: TotalWinsCounter,
     }
     let reason = |result: Result<(), crdt::laws::LawViolation>| result.unwrap_err().to_string();
     assert!(reason(check_upgrade::<Due2, Retyped>()).contains("\"day\" of `Due` was written"));
@@ -77,19 +77,19 @@ struct Folder<T: crdt::encoding::Shape> {
 }
 
 fn folders(depth: usize) -> Vec<u8> {
-    fn nest(folder: &mut Edit<'_, Folder<Counter>>, depth: usize) {
+    fn nest(folder: &mut Edit<'_, Folder<TotalWinsCounter>>, depth: usize) {
         folder.value().add(1);
         if depth > 0 {
             folder.folders().update(true, |it| nest(it, depth - 1));
         }
     }
-    let mut replica = CausalReplica::<Folder<Counter>>::new(ObjectId(1), ReplicaId(1));
+    let mut replica = CausalReplica::<Folder<TotalWinsCounter>>::new(ObjectId(1), ReplicaId(1));
     postcard::to_stdvec(&replica.change(|it| nest(it, depth))).unwrap()
 }
 
 #[test]
 fn nested_fragments_share_the_depth_limit() {
-    let read = |depth| postcard::from_bytes::<Causal<Folder<Counter>>>(&folders(depth));
+    let read = |depth| postcard::from_bytes::<Causal<Folder<TotalWinsCounter>>>(&folders(depth));
     assert!(read(20).is_ok());
     assert!(read(70).is_err());
 }
@@ -109,7 +109,7 @@ fn altered_fragment_is_refused_or_gives_a_valid_state() {
     for bit in 0..8 * original.len() {
         let mut bytes = original.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);
-        if let Ok(state) = postcard::from_bytes::<Causal<Folder<Counter>>>(&bytes) {
+        if let Ok(state) = postcard::from_bytes::<Causal<Folder<TotalWinsCounter>>>(&bytes) {
             assert_eq!(decode(&encode(&state).unwrap(), 1_000), Ok(state));
             accepted += 1;
         }

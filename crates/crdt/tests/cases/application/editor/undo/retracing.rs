@@ -7,7 +7,7 @@ use crdt::laws::{Choices, Generate};
 use crdt::register::Siblings;
 use crdt::undo::Undo;
 use crdt::view::View;
-use crdt::{AddWinsSet, DisableWinsFlag, EnableWinsFlag, Json, MvCell, RemoveWinsSet};
+use crdt::{AddWinsSet, DisableWinsFlag, EnableWinsFlag, MvCell, OrJson, RemoveWinsSet};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -20,9 +20,9 @@ type Bags = (DotFun<bool>, (MvCell<bool>, Siblings<bool>));
 #[derive(Crdt)]
 struct Parts {
     bags: OrMap<bool, Bags>,
-    counts: OrMap<bool, (Counter, ResettableCounter)>,
+    counts: OrMap<bool, (TotalWinsCounter, ResettableCounter)>,
     flags: OrMap<bool, (EnableWinsFlag, DisableWinsFlag)>,
-    lists: OrMap<bool, RecordList<List<Text>>>,
+    lists: OrMap<bool, RecordList<OrList<Text>>>,
     options: OrMap<bool, Optional<Text>>,
     sets: OrMap<bool, (AddWinsSet<bool>, RemoveWinsSet<bool>)>,
 }
@@ -96,7 +96,7 @@ fn values_of_maps_retrace_their_views() {
 
 #[test]
 fn json_retraces_its_views() {
-    walk::<Json>(|json, choices, _| Json::generate(json, choices));
+    walk::<OrJson>(|json, choices, _| OrJson::generate(json, choices));
 }
 
 /// Makes a change, and undoes it after another user's change. The view must stay the same.
@@ -120,7 +120,7 @@ fn check_later_change_survives<T>(
 
 #[test]
 fn value_that_another_user_has_created_in_the_same_place_survives_an_undo() {
-    check_later_change_survives::<Json>(
+    check_later_change_survives::<OrJson>(
         &json!([1, 2]),
         |it| it.set("", &json!(5)).unwrap(),
         |it| it.set("", &json!([9])).unwrap(),
@@ -177,7 +177,7 @@ fn deepest_json_is_restored_on_the_stack_of_a_test_thread() {
     let wrappers: [fn(Value) -> Value; 2] = [|it| json!([it]), |it| json!({"k": it})];
     for wrap in wrappers {
         let deep = (0..128).fold(json!(1), |inner, _| wrap(inner));
-        let mut doc = Document::<Json>::new().unwrap();
+        let mut doc = Document::<OrJson>::new().unwrap();
         let mut history = History::new(&doc).unwrap();
         history.change(&mut doc, |it| it.set("", &deep)).unwrap();
         history.undo(&mut doc);

@@ -89,7 +89,7 @@ fn only_in(place: &Place, other: &Place) -> Vec<Fact> {
 /// Returns `true` if the place has more than the tombstones and positions of removed content.
 fn has_content(place: &Place) -> bool {
     let is_content = |fact: &Fact| fact.node().is_none() || matches!(fact, Fact::Character(..));
-    // Any live fact keeps an item in a `List`, even if the item reads as empty.
+    // Any live fact keeps an item in an `OrList`, even if the item reads as empty.
     let is_shown = |(key, child): (&Key, &Place)| match key {
         Key::Item(_) => child.is_live(),
         _ => has_content(child),
