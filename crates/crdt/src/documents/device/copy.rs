@@ -41,7 +41,7 @@ pub fn template_file<T: DocumentType + View>(
     for template in earlier {
         contents.add(Forms::of_frozen(template, budget)?.for_state(state));
     }
-    let fitted = contents.fitted(Forms::of_frozen(frozen, budget)?.for_state(state), state);
+    let fitted = contents.checked(Forms::of_frozen(frozen, budget)?.for_state(state), state)?;
     open_state(&fitted, name, 0)?.save()
 }
 

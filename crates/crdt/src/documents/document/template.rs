@@ -2,6 +2,7 @@
 
 mod contents;
 mod numbers;
+mod repetition;
 
 use alloc::vec::Vec;
 use serde::Serialize;
@@ -53,7 +54,8 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// ```
     ///
     /// # Errors
-    /// [`DocumentError::View`] if `plain` does not fit `T`, and the errors of [`save`](Self::save).
+    /// [`DocumentError::View`] if `plain` does not fit `T`, or is a new template that would repeat
+    /// a text or an item of this copy. Also the errors of [`save`](Self::save).
     pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
         self.add_template(&Forms::of_plain(plain)?)
     }
@@ -88,7 +90,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let fitted = self
             .template_contents
             .get_or_insert_default()
-            .fitted(template, state);
+            .checked(template, state)?;
         self.join(None, &fitted, None)?;
         self.template_contents.get_or_insert_default().add(template);
 

@@ -1,9 +1,10 @@
 //! What the templates of one handle contain, and how they give way to the edits of users.
 
+use super::repetition::check_repetition;
 use crate::causal::{Causal, CausalContext, Crdt, Digest};
 use crate::lattice::Lattice as _;
 use crate::traits::undo::live;
-use crate::traits::view::View;
+use crate::traits::view::{View, ViewError};
 
 /// The join of the templates that one handle has filled in.
 #[derive(Debug)]
@@ -22,9 +23,30 @@ impl<T: View> Default for Contents<T> {
     }
 }
 
+impl<T: View> Contents<T> {
+    /// Returns the [`fitted`](Self::fitted) template, unless it would repeat an earlier one.
+    pub(crate) fn checked(
+        &self,
+        template: &Causal<T>,
+        state: &Causal<T>,
+    ) -> Result<Causal<T>, ViewError> {
+        let fitted = self.fitted(template, state);
+        if !state.context().intersects(template.context()) {
+            // A first template precedes all edits, but users may have anticipated a later one.
+            let earlier = if self.all.is_bottom() {
+                state
+            } else {
+                &self.all
+            };
+            check_repetition([template, &fitted], earlier)?;
+        }
+        Ok(fitted)
+    }
+}
+
 impl<T: Crdt> Contents<T> {
     /// Returns `template`, with those of its new events removed that the edits in `state` outrank.
-    pub(crate) fn fitted(&self, template: &Causal<T>, state: &Causal<T>) -> Causal<T> {
+    fn fitted(&self, template: &Causal<T>, state: &Causal<T>) -> Causal<T> {
         // After a restart, the events that an earlier call has removed must be found again. A
         // read-only device would otherwise take their removal for an edit.
         let earlier = self.all.unknown_to(template.context());

@@ -232,3 +232,53 @@ fn infinite_float_in_a_template_counts_as_null() {
         .unwrap();
     assert_eq!(*with_float, *with_null);
 }
+
+#[test]
+fn changed_template_that_would_repeat_content_is_refused() {
+    let title = crdt::json::text("Plan");
+    let changes = [
+        (json!({"title": "Plan"}), "/title"),
+        (json!({"rich_text": [{"insert": "Plan"}]}), "/rich_text"),
+        (
+            json!({"record_json": {"title": title}}),
+            "/record_json/title",
+        ),
+        (json!({"lines": ["To do", "Done"]}), "/lines"),
+    ];
+    for (mut card, place) in changes {
+        let mut a = user(1, &json!({"alone": card}));
+        let before = view(&a);
+        card["register"] = 1.into();
+        let mut reopened = User::open(&a.save().unwrap()).unwrap();
+        for user in [&mut a, &mut reopened] {
+            let error = user.fill_template(&json!({"board": {"alone": card}}));
+            let error = error.expect_err(place).to_string();
+            assert!(error.contains(place) && error.contains("repeat"), "{error}");
+        }
+        assert_eq!(view(&a), before);
+
+        fill(&mut a, &json!({"alone": {"register": 1}}));
+        assert_eq!(view(&a)["alone"]["register"], 1);
+    }
+}
+
+#[test]
+fn later_template_is_accepted_although_a_user_has_typed_its_text() {
+    let mut a = user(1, &json!({"alone": {"register": 1}}));
+    change(&mut a, &|board| board.alone().title().push_str("Plan"));
+    fill(&mut a, &json!({"alone": {"title": "Plan", "tags": [1]}}));
+    assert_eq!(view(&a)["alone"]["tags"], json!([1]));
+}
+
+#[test]
+fn json_template_that_gains_a_key_is_refused_whatever_its_id() {
+    for number in 0..20 {
+        for content in [crdt::json::text("Plan"), json!(["To do"])] {
+            let mut first = Doc::<crdt::RecordJson>::new().unwrap();
+            first.fill_template(&json!({"k": content})).unwrap();
+            let mut later = Doc::<crdt::RecordJson>::open(&first.save().unwrap()).unwrap();
+            let filled = later.fill_template(&json!({"k": content, "new": number}));
+            assert!(filled.is_err(), "{}", later.to_value());
+        }
+    }
+}
