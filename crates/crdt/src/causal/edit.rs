@@ -86,6 +86,8 @@ pub(crate) struct UndoState {
     pub(crate) has_skipped: bool,
     /// Whether the change is an undo or a redo, rather than a restore.
     pub(crate) reverts_step: bool,
+    /// Whether the change is an undo. A redo removes a record only as its step has done.
+    pub(crate) spares_others: bool,
     /// The undo is writing the fields of a record that it brings back.
     pub(crate) restores_record: bool,
     /// The undo ends at this step even without an effect: another user has brought back what the

@@ -40,17 +40,15 @@
 //! | moved an item | moves it back, unless another user has moved it elsewhere; a concurrent move wins |
 //! | removed an item or entry | restores it with its ID, and with the content that others added concurrently |
 //! | edited an item or entry | does nothing if the item or entry has been removed |
-//! | created a record in a `RecordList`, [`Tree`](crate::Tree), `RecordMap` or `Optional` | removes the record with all edits; if another user created it too, removes only the step's content |
+//! | created a record in a `RecordList`, [`Tree`](crate::Tree), `RecordMap` or `Optional` | removes the record, unless it has another user's content; if another user created it too, removes only the step's content |
 //! | created a value in an `OrList`, `OrMap` or `OrJson` | removes the step's content, and the value if it is then empty |
 //!
 //! [`Doc::undo`](crate::Doc::undo) skips a step that has no effect left on the [view](crate::view),
 //! with two exceptions. In both, the step is used up and the undo ends:
 //!
 //! - Another user has already brought back what the step removed.
-//! - The step created a record or variant that has other users' content, and that stays. It stays
-//!   if the undo has skipped a step to get there. Outside lists and trees, it also stays if another
-//!   user has removed it and brought it back. An `OrJson` container that has replaced a value stays
-//!   unless another user has created it too.
+//! - The step created a record or variant that has other users' content, so it stays. An `OrJson`
+//!   container that has replaced a value stays unless another user has created it too.
 //!
 //! # Limits
 //!

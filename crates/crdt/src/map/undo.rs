@@ -86,10 +86,13 @@ impl<T: Undo> Undo for Optional<T> {
         if after.is_some_and(|generation| !old.is_created(generation)) {
             // The undo of a removal also creates the hidden generations. The last one is visible.
             let created = self.created_beyond(old, [old, self], dots);
+            let is_restored = old.store.keys().next_back().copied() >= after;
+            let restored = is_restored.then(|| dots.clone());
             return Inverse::new(move |edit: &mut Edit<'_, Self>| {
                 let mut is_removed = false;
                 for (generation, creators, content) in created {
-                    is_removed = edit.revert_creation(generation, creators, content);
+                    is_removed =
+                        edit.revert_creation(generation, creators, content, restored.as_ref());
                 }
                 if is_removed {
                     restoration.apply(edit);
@@ -217,11 +220,15 @@ impl<T: Undo> Optional<T> {
 impl<T: Undo> Edit<'_, Optional<T>> {
     /// Reverts a step that created `generation` with `creator_count` markers, and wrote `content`.
     /// Returns `false` if the generation stays, or was gone already.
+    ///
+    /// `restored` has the step's events if it was a restore. Users who have each restored a value
+    /// share its characters and items, so a deletion would empty it for the others too.
     fn revert_creation(
         &mut self,
         generation: u64,
         creator_count: usize,
         content: Inverse<T>,
+        restored: Option<&CausalContext>,
     ) -> bool {
         if !self.is_created(generation) {
             return false;
@@ -235,7 +242,14 @@ impl<T: Undo> Edit<'_, Optional<T>> {
             if !own.is_empty() && creators(markers).count() > creator_count {
                 let others = live(markers).difference(&own);
                 remove_observed(&mut entry.first(), &others);
-                content.apply(&mut entry.second());
+                let Some(restored) = restored else {
+                    content.apply(&mut entry.second());
+                    return false;
+                };
+                let writer = entry.parts().2.next_dot().replica;
+                let copies = restored.ranges().filter(|range| range.replica == writer);
+                let spared = live(&entry.1).difference(&copies.collect());
+                remove_observed(&mut entry.second(), &spared);
                 return false;
             }
 

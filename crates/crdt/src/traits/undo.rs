@@ -9,7 +9,7 @@ use core::fmt::{self, Debug};
 
 use crate::causal::search::has_any;
 pub(crate) use crate::causal::search::live;
-use crate::causal::{CausalContext, Crdt, DotStore, Edit, Events, remove_observed};
+use crate::causal::{CausalContext, Crdt, Dot, DotStore, Edit, Events, remove_observed};
 use crate::lattice::Lattice as _;
 pub(crate) use copies::{REISSUE_OFFSET, revive, without_copies};
 #[cfg(feature = "derive")]
@@ -184,18 +184,33 @@ pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext)
     }
 }
 
+/// Returns the inverse of what a step wrote in the record `id`, for [`may_remove`].
+///
+/// Another user may have restored the same record. The second inverse finds the step's writes
+/// gone, and therefore reverts that user's equal ones.
+pub(crate) fn inverse_of_content<T: Undo>(
+    id: Dot,
+    new: Option<&T>,
+    dots: &CausalContext,
+) -> Inverse<T> {
+    let passes = if dots.contains(id) { 1 } else { 2 };
+    (0..passes).map(|_| inverse_of([None, new], dots)).collect()
+}
+
 /// Returns whether the undo of a record's creation removes that record, which now reads as `now`.
 /// `content` gives the inverse of what the step wrote in it.
 ///
-/// Other users' content goes with the record only if the user means it: the creation `is_own`, and
-/// the undo has skipped no step.
+/// Other users' content goes with the record only in the redo of its removal. That, and the loss of
+/// this user's other edits, requires that the creation `is_own` and that no step was skipped.
 pub(crate) fn may_remove<T: Undo>(
     now: &T,
     content: impl FnOnce() -> Inverse<T>,
     is_own: bool,
     events: &mut Events,
 ) -> bool {
-    if is_own && !events.undo.has_skipped {
+    let writer = events.next_dot().replica;
+    let is_unshared = || now.dot_ranges().all(|range| range.replica == writer);
+    if is_own && !events.undo.has_skipped && (!events.undo.spares_others || is_unshared()) {
         return true;
     }
 

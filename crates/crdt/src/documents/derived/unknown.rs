@@ -60,8 +60,8 @@ mod editing {
     }
 
     impl Undo for Unknown {
-        /// Reverts only the fields that are as the step left them. This version cannot tell how the
-        /// old events of another field would merge with its later edits.
+        /// Reverts only the fields that still have all events that the step left. A later edit
+        /// that has replaced one may be an overwrite, which the old events must not contend with.
         fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
             let touched = old
                 .fields
@@ -76,8 +76,8 @@ mod editing {
                 self.reversal(old, &dots)
                     .nested(move |reversal, edit: &mut Edit<'_, Self>| {
                         let now = edit.events_in(&key);
-                        if without_copies(&now, &left).is_empty()
-                            && without_copies(&left, &now).is_empty()
+                        if without_copies(&left, &now).is_empty()
+                            && left.is_empty() == now.is_empty()
                         {
                             reversal.apply(edit);
                         }

@@ -57,7 +57,10 @@ impl Undo for Node {
                     .filter(|head| Some(*head) == left.head());
                 let is_shared = creations.count() > 1 && has_own_event(&now.parts.0, events);
                 let content = || inverse_of([None, Some(&*left)], &live(&*left));
-                if !may_remove(&without_hidden(now, &left), content, is_shared, events) {
+                let is_kept_by_others = is_shared && !events.undo.has_skipped;
+                if !is_kept_by_others
+                    && !may_remove(&without_hidden(now, &left), content, false, events)
+                {
                     return;
                 }
             }

@@ -334,6 +334,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
                 let events = edit.parts().2;
                 events.known = Some(known);
                 events.undo.reverts_step = true;
+                events.undo.spares_others = !is_redo;
                 events.undo.has_skipped = has_skipped;
                 // The redo of a step that was used up pairs with its undo.
                 events.undo.is_used_up = inverse.is_empty();

@@ -72,15 +72,15 @@ fn removed_card_is_gone_and_returns_whole_with_the_concurrent_edit() {
 }
 
 #[test]
-fn undo_of_a_push_removes_the_card_that_another_user_has_ticked() {
+fn undo_of_a_push_keeps_the_card_that_another_user_has_ticked() {
     let [mut a, mut b] = [1, 2].map(|id| copy(id, &json!({"todo": []})));
     a.change(|it| it.push("/todo", &card())).unwrap();
     sync(&mut a, &mut b);
     b.change(|it| it.set("/todo/0/urgent", &json!(true)))
         .unwrap();
-    sync(&mut a, &mut b);
+    let ticked = sync(&mut a, &mut b);
     assert!(a.undo());
-    assert_eq!(sync(&mut a, &mut b), json!({"todo": []}));
+    assert_eq!(sync(&mut a, &mut b), ticked);
 }
 
 #[test]

@@ -11,7 +11,9 @@ use crate::map::undo::{differing_keys, inverse_of_entry};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
-use crate::traits::undo::{Inverse, Undo, inverse_of, may_remove, restore_sequence};
+use crate::traits::undo::{
+    Inverse, Undo, inverse_of_content, may_remove, restore_sequence,
+};
 
 /// A change to the position of one item. An item can lack a position.
 struct Move {
@@ -41,7 +43,7 @@ impl<T: Undo> Undo for OrList<T> {
             let is_present = self.shown(after).is_some();
             let is_inserted = is_present && old.shown(before).is_none();
             if is_inserted && self.removal_wins {
-                let content = inverse_of([None, self.shown(after)], dots);
+                let content = inverse_of_content(id, self.shown(after), dots);
                 all = all.then(Self::inverse_of_record(id, content));
                 continue;
             }

@@ -9,7 +9,7 @@ use crate::causal::{CausalContext, Dot, DotStore as _, Edit, remove_observed};
 use crate::sequence::Text;
 use crate::sequence::run::plus;
 use crate::traits::undo::{
-    Inverse, Undo, inverse_of, is_untouched, live, may_remove, restore_sequence,
+    Inverse, Undo, inverse_of, inverse_of_content, is_untouched, live, may_remove, restore_sequence,
 };
 
 /// A node that a change has moved or removed.
@@ -37,7 +37,7 @@ impl<T: Undo> Undo for Tree<T> {
         for &id in &ids {
             let both = [old, self].map(|tree| tree.store.1.get(&id).map(|(_, value)| value));
             match [old, self].map(|tree| tree.get(id).is_some()) {
-                [false, true] => inserted.push((id, inverse_of([None, both[1]], dots))),
+                [false, true] => inserted.push((id, inverse_of_content(id, both[1], dots))),
                 [_, is_present] => values.push((id, is_present, inverse_of(both, dots))),
             }
         }
@@ -187,7 +187,8 @@ fn removable<T: Undo>(
     let mut ids = Vec::new();
     let mut spared = BTreeSet::new();
     for (id, content) in inserted {
-        if events.undo.has_skipped
+        let is_sparing = events.undo.spares_others || events.undo.has_skipped;
+        if is_sparing
             && tree
                 .children(Some(id))
                 .any(|child| !touched.contains(&child))

@@ -64,11 +64,11 @@ fn subtree_that_two_users_remove_and_restore_appears_once() {
 }
 
 #[test]
-fn undo_of_an_insertion_keeps_the_nodes_that_others_put_into_it() {
+fn undo_of_an_insertion_keeps_a_node_that_others_have_put_something_into() {
     let after = |other| undone("X P", |t| push(t, 'P', "F"), other, false);
-    assert_eq!(after(|t| exclaim(t, 'F')), "X P");
-    assert_eq!(after(|t| push(t, 'F', "N")), "X P(N)");
-    assert_eq!(after(|t| shift(t, 'X', 'F', 0)), "X P");
+    assert_eq!(after(|t| exclaim(t, 'F')), "X P(F!)");
+    assert_eq!(after(|t| push(t, 'F', "N")), "X P(F(N))");
+    assert_eq!(after(|t| shift(t, 'X', 'F', 0)), "P(F(X))");
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn restored_record_has_a_value_that_was_overwritten_and_then_removed() {
 }
 
 #[test]
-fn old_app_leaves_an_added_field_that_was_edited_after_its_restore() {
+fn old_app_leaves_an_added_field_that_was_overwritten_after_its_restore() {
     let mut new = user(1, &one_card());
     let edit = |new: &mut User, value: u8| {
         in_card(new, &|card| {
@@ -171,7 +171,7 @@ fn old_app_leaves_an_added_field_that_was_edited_after_its_restore() {
     old.undo();
     new.merge(&old.save().unwrap()).unwrap();
     let card = &new.board.record_list[0];
-    assert_eq!((card.register.get(), card.counter.value()), (Some(&8), 9));
+    assert_eq!((card.register.get(), card.counter.value()), (Some(&8), 15));
 }
 
 #[test]
@@ -573,5 +573,130 @@ fn deleted_text_returns_in_a_card_that_was_restored_from_before_any_typing() {
 
         a.undo();
         assert_eq!(card(&mut a, &mut b)["title"], "tea");
+    }
+}
+
+#[test]
+fn undo_of_a_creation_keeps_a_record_in_which_another_user_has_typed() {
+    for [mut a, mut b] in pairs(&json!({})) {
+        let start = view(&a);
+        let create = |board: &mut crdt::Edit<'_, Board<Card>>| {
+            board.record_list().push(|_| ());
+            board.record_map().update(0, |_| ());
+            board.one_of().set_body();
+            board.tree().push(None, |_| ()).unwrap();
+            board.tree().push(None, |_| ()).unwrap();
+        };
+        change(&mut a, &create);
+        assert!(a.undo());
+        assert_eq!(view(&a), start);
+
+        change(&mut a, &create);
+        sync(&mut a, &mut b);
+        let nodes = Vec::from_iter(b.board.tree.children(None));
+        change(&mut b, &|board| {
+            let write = |card: &mut crdt::Edit<'_, Card>| card.title().push_str("Ben");
+            board.record_list().update(0, write).unwrap();
+            board.record_map().update(0, write);
+            write(&mut board.one_of().body().unwrap());
+            board.tree().update(nodes[0], write).unwrap();
+            board.tree().push(Some(nodes[1]), write).unwrap();
+        });
+        let typed = sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(sync(&mut a, &mut b), typed);
+    }
+}
+
+#[test]
+fn text_that_both_users_have_restored_stays_whole_while_one_undoes() {
+    let essay = json!({"t": crdt::json::text("essay")});
+    for [mut a, mut b] in pairs(&json!({"alone": {"record_json": essay}})) {
+        let start = view(&a);
+        let version = a.save().unwrap();
+        change(&mut a, &|board| {
+            board.alone().record_json().remove("/t").unwrap();
+        });
+        sync(&mut a, &mut b);
+        a.restore_version(&version).unwrap();
+        b.restore_version(&version).unwrap();
+        sync(&mut a, &mut b);
+
+        for _ in 0..2 {
+            a.undo();
+            assert_eq!(sync(&mut a, &mut b), start);
+        }
+    }
+}
+
+#[test]
+fn old_apps_undo_of_a_restore_brings_back_an_added_field_beside_later_edits() {
+    let [[mut new, _], _] = pairs(&json!({}));
+    let mut old = Doc::<OldPage>::with_id(new.id()).unwrap();
+    change(&mut new, &|board| {
+        board.alone().rich_text().push_str("a");
+        board.alone().resettable().add(1);
+    });
+    old.merge(&new.save().unwrap()).unwrap();
+    let version = old.save().unwrap();
+    let add = |new: &mut User, letter: &str, amount| {
+        change(new, &|board| {
+            board.alone().rich_text().push_str(letter);
+            board.alone().resettable().add(amount);
+        });
+    };
+    add(&mut new, "b", 10);
+    old.merge(&new.save().unwrap()).unwrap();
+    old.restore_version(&version).unwrap();
+    new.merge(&old.save().unwrap()).unwrap();
+    add(&mut new, "c", 100);
+    old.merge(&new.save().unwrap()).unwrap();
+
+    assert!(old.undo());
+    new.merge(&old.save().unwrap()).unwrap();
+    let card = &new.board.alone;
+    assert_eq!(card.resettable.value(), 111);
+    assert_eq!(card.rich_text.to_string(), "abc");
+}
+
+#[test]
+fn value_that_both_users_have_restored_goes_once_both_undo() {
+    let object = json!({"t": crdt::json::text("essay"), "n": 1, "list": [2]});
+    for [mut a, mut b] in pairs(&json!({"alone": {"record_json": {"k": object}}})) {
+        let start = view(&a);
+        let version = a.save().unwrap();
+        change(&mut a, &|board| {
+            board.alone().record_json().remove("/k").unwrap();
+        });
+        let removed = sync(&mut a, &mut b);
+        a.restore_version(&version).unwrap();
+        b.restore_version(&version).unwrap();
+        sync(&mut a, &mut b);
+
+        b.undo();
+        assert_eq!(sync(&mut a, &mut b), start);
+        a.undo();
+        assert_eq!(sync(&mut a, &mut b), removed);
+    }
+}
+
+#[test]
+fn other_users_restore_of_an_item_does_not_keep_it_from_an_undo() {
+    let card = json!({"title": "tea", "register": 1, "tags": [2]});
+    for [mut a, mut b] in pairs(&json!({"record_list": [card], "tree": [{"value": card}]})) {
+        let version = a.save().unwrap();
+        let node = a.board.tree.children(None).next().unwrap();
+        change(&mut a, &|board| {
+            board.record_list().clear();
+            board.tree().remove(node).unwrap();
+        });
+        let removed = sync(&mut a, &mut b);
+        a.restore_version(&version).unwrap();
+        b.restore_version(&version).unwrap();
+        sync(&mut a, &mut b);
+
+        b.undo();
+        assert_eq!(sync(&mut a, &mut b), removed);
     }
 }

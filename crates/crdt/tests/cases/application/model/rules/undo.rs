@@ -62,7 +62,8 @@ impl Steps {
         let before = now.clone();
         for [old, new] in from.pop().unwrap().iter().rev() {
             Situation::RedoAfterOtherChanges.occurs_if(is_redo && new != now);
-            Change::between(old, new).revert(kind, now, writer);
+            let change = Change::between(old, new);
+            Change { is_redo, ..change }.revert(kind, now, writer);
         }
         to.push(vec![[before, now.clone()]]);
         self.is_open = false;
@@ -76,6 +77,8 @@ struct Change<'a> {
     new: &'a Place,
     /// Whether the change has removed the enclosing record.
     is_dropped: bool,
+    /// Whether the change is an undo, which a redo reverts.
+    is_redo: bool,
 }
 
 /// Returns the facts that are live in `place` and not in `other`.
@@ -97,12 +100,19 @@ fn has_content(place: &Place) -> bool {
     place.live().any(|it| is_content(it.1)) || place.children.iter().any(is_shown)
 }
 
+/// Returns `true` if a live fact in the place is not by `writer`.
+fn is_shared(place: &Place, writer: &Writer) -> bool {
+    let mut children = place.children.values();
+    place.live().any(|(id, _)| id.writer != writer.id) || children.any(|it| is_shared(it, writer))
+}
+
 impl<'a> Change<'a> {
     fn between(old: &'a Place, new: &'a Place) -> Self {
         Self {
             old,
             new,
             is_dropped: false,
+            is_redo: false,
         }
     }
 
@@ -286,7 +296,17 @@ impl<'a> Change<'a> {
                 Wins::Removal if is_present != after => {
                     Situation::UndoInRemovedRecord.occurs_if(after);
                 }
-                Wins::Removal if after && !before => item.clear(),
+                Wins::Removal if after && !before => {
+                    let mut rest = item.clone();
+                    change.revert(kind, &mut rest, writer);
+                    // Another user's restore of the same item is no content of that user.
+                    if self.old.children.contains_key(&key) {
+                        change.revert(kind, &mut rest, writer);
+                    }
+                    if self.is_redo || !(is_shared(item, writer) && has_content(&rest)) {
+                        item.clear();
+                    }
+                }
                 _ => change.revert_entry(kind, item, writer),
             }
             if after && !before && !item.children.values().any(has_content) {
@@ -308,7 +328,13 @@ impl<'a> Change<'a> {
     }
 
     /// Reverts the creation of one generation, and returns whether that has removed it.
-    fn revert_creation(self, kind: Type, now: &mut Place, writer: &mut Writer) -> bool {
+    fn revert_creation(
+        self,
+        kind: Type,
+        now: &mut Place,
+        writer: &mut Writer,
+        is_restored: bool,
+    ) -> bool {
         let creators = now.live().filter(|(_, fact)| **fact == Fact::Created);
         let own = creators
             .map(|(id, _)| id)
@@ -318,17 +344,33 @@ impl<'a> Change<'a> {
         self.revert_fields(kind, &mut rest, writer);
 
         if !own.is_empty() && now.creations() > self.new.creations() {
-            rest.retract(|id, _| own.contains(&id));
-            *now = rest;
+            if is_restored {
+                self.changed_children()
+                    .for_each(|(key, it)| it.withdraw(now.child_mut(key)));
+            } else {
+                *now = rest;
+            }
+            now.retract(|id, _| own.contains(&id));
             return false;
         }
-        // A record that another user has restored or created goes only if it has nothing else.
-        if now.creations() == 0 || own.is_empty() && rest.children.values().any(has_content) {
+        // A record that another user has restored or edited goes only if it has nothing else.
+        let is_edited = !self.is_redo && now.children.values().any(|it| is_shared(it, writer));
+        if now.creations() == 0
+            || (own.is_empty() || is_edited) && rest.children.values().any(has_content)
+        {
             return false;
         }
         now.clear();
         now.state(writer, Fact::Removed);
         true
+    }
+
+    /// Retracts the facts that the change has stated, and leaves no tombstones.
+    fn withdraw(self, now: &mut Place) {
+        now.retract(|id, _| is_live(self.new, id) && !is_live(self.old, id));
+        for (key, change) in self.changed_children() {
+            change.withdraw(now.child_mut(key));
+        }
     }
 
     fn revert_fields(self, kind: Type, now: &mut Place, writer: &mut Writer) {
@@ -347,15 +389,18 @@ impl<'a> Change<'a> {
             .as_ref()
             .filter(|key| self.child(key).old.creations() == 0);
         if let Some(key) = created {
+            let is_restored = (self.old.children.range(key..)).any(|(_, it)| it.is_live());
             for (hidden, change) in self.changed_children() {
                 if hidden != *key && change.old.creations() == 0 && change.new.creations() > 0 {
-                    change.revert_creation(kind, now.child_mut(hidden), writer);
+                    change.revert_creation(kind, now.child_mut(hidden), writer, is_restored);
                 }
             }
-            if !self
-                .child(key)
-                .revert_creation(kind, now.child_mut(key.clone()), writer)
-            {
+            if !self.child(key).revert_creation(
+                kind,
+                now.child_mut(key.clone()),
+                writer,
+                is_restored,
+            ) {
                 return;
             }
         } else if current != after {
@@ -375,6 +420,7 @@ impl<'a> Change<'a> {
                 old: self.child(&key).old,
                 new: &removed,
                 is_dropped: !removed.is_live(),
+                is_redo: self.is_redo,
             };
             let value = now.child_mut(key);
             value.retract(|_, fact| *fact == Fact::Removed);
