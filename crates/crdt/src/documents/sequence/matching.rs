@@ -13,8 +13,8 @@ use serde_json::Value;
 use super::diff::{Hunk, hunks, item_hunks, unique_pairs};
 use crate::traits::view::{ViewError, changed_entries};
 use evidence::{
-    KEYS, extends, is_another_record, is_quantity, is_rearranged, key, likeness, name, omits,
-    omits_except,
+    KEYS, extends, is_another_record, is_quantity, is_rearranged, is_shifted, key, likeness, name,
+    omits, omits_except,
 };
 pub(crate) use relocation::Relocations;
 
@@ -62,6 +62,23 @@ pub(crate) fn item_changes<'a>(
         return set_changes(view, old, new);
     }
     Ok(Matching::of(view, old, new, has_parts)?.changes())
+}
+
+/// Returns the indices in each run of equal `old` items of which `changes` remove only some.
+pub(crate) fn interchangeable(old: &[Value], changes: &[ItemChange<'_>]) -> Vec<usize> {
+    let mut is_removed = vec![false; old.len()];
+    for change in changes {
+        // A list that is read as a set can have more items than `old`.
+        if let ItemChange::Remove { index } = *change
+            && index < old.len()
+        {
+            is_removed[index] = true;
+        }
+    }
+    let indices = Vec::from_iter(0..old.len());
+    let runs = indices.chunk_by(|a, b| old[*a] == old[*b]);
+    let is_mixed = |run: &&[usize]| run.iter().any(|it| is_removed[*it] != is_removed[run[0]]);
+    runs.filter(is_mixed).flatten().copied().collect()
 }
 
 /// Returns `view` with the changes from `old` to `new`, which may lack some of its fields.
@@ -144,7 +161,8 @@ impl<'a> Matching<'a> {
             sources: vec![None; new.len()],
             is_taken: vec![false; old.len()],
         };
-        if old.len() == new.len() && !has_hidden && old.iter().all(is_quantity) {
+        let is_in_place = old.len() == new.len() && !has_hidden && old.iter().all(is_quantity);
+        if is_in_place && !is_shifted(old, new) {
             // An equal number or flag elsewhere is a move only if the others make room for it.
             matching.pair_permuted();
             (0..old.len()).for_each(|index| matching.pair(index, index));

@@ -6,12 +6,17 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::OrList;
+use crate::causal::inspect::find_unknown;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
 use crate::collections::sort::sort_unstable_by_key;
 use crate::sequence::RecordList;
-use crate::sequence::matching::{ItemChange, item_changes};
+use crate::sequence::matching::{ItemChange, interchangeable, item_changes, items};
 use crate::sequence::run::Run;
+use crate::traits::undo::live;
 use crate::traits::view::{Action, Patches, View, ViewError, each_item, write};
+
+const LOOKALIKES: &str = "it is not clear which of several equal items was removed, and they have \
+                          fields that this version lacks; upgrade it, or use `change`";
 
 impl<T: View> View for OrList<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -72,7 +77,15 @@ impl<T: View> View for OrList<T> {
 
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
         let has_parts = |index: usize| !(old[index].is_number() || old[index].is_boolean());
-        for change in item_changes(&edit.to_json()?, [old, new], &has_parts)? {
+        let changes = item_changes(&edit.to_json()?, [old, new], &has_parts)?;
+        // Items that look equal can differ in the fields that this version lacks.
+        let has_unknown = |item: &T| find_unknown(item, &live(item)).is_some();
+        for index in interchangeable(items(old)?, &changes) {
+            if edit.get(index).is_some_and(has_unknown) {
+                return Err(ViewError::new(LOOKALIKES).inside(index));
+            }
+        }
+        for change in changes {
             let (index, result) = match change {
                 ItemChange::Update { index, old, new } => (
                     index,

@@ -9,6 +9,9 @@ use serde_json::Value;
 /// The fields that identify a record.
 pub(super) const KEYS: [&str; 3] = ["id", "_id", "uuid"];
 
+/// Bounds the work of [`is_shifted`].
+const MAX_SHIFT: usize = 64;
+
 /// Returns whether the two values have different keys.
 pub(super) fn is_another_record(old: &Value, new: &Value) -> bool {
     key(old).is_some_and(|old| key(new).is_some_and(|new| old != new))
@@ -126,4 +129,21 @@ pub(super) fn is_blank(value: &Value) -> bool {
         Value::Object(fields) => fields.is_empty(),
         _ => value.is_null() || value == "",
     }
+}
+
+/// Returns whether equally long lists of numbers differ by a few insertions in one place, and as
+/// many removals in another.
+pub(super) fn is_shifted(old: &[Value], new: &[Value]) -> bool {
+    let places = Vec::from_iter((0..old.len()).filter(|index| old[*index] != new[*index]));
+    let [first, .., last] = places[..] else {
+        return false;
+    };
+    let (old, new, differing) = (&old[first..=last], &new[first..=last], places.len());
+    // The edits in place would have to be more than the insertions and removals.
+    let mut distances = (1..differing.div_ceil(2)).take(MAX_SHIFT);
+    let follows = |a: &[Value], b: &[Value], distance| b.starts_with(&a[distance..]);
+    old.iter().all(Value::is_number)
+        && distances.any(|it| follows(old, new, it) || follows(new, old, it))
+        // Repeated numbers can line up by chance.
+        && BTreeSet::from_iter(old.iter().map(Value::to_string)).len() == old.len()
 }

@@ -427,3 +427,45 @@ fn debug_form_of_a_document_shows_its_contents() {
         "{lines}"
     );
 }
+
+#[test]
+fn numbers_that_two_users_put_in_front_of_a_list_of_fixed_length_both_stay() {
+    for len in [3, 4, 50] {
+        let recent = Vec::from_iter((1..=len).rev());
+        let mut a = Doc::<RecordJson>::new().unwrap();
+        a.fill_template(&json!({"recent": recent})).unwrap();
+        let mut b = Doc::<RecordJson>::open(&a.save().unwrap()).unwrap();
+        for (doc, number) in [(&mut a, 100), (&mut b, 200)] {
+            doc.change_plain(|plain: &mut BTreeMap<String, Vec<usize>>| {
+                let recent = plain.get_mut("recent").unwrap();
+                recent.insert(0, number);
+                recent.truncate(len);
+            })
+            .unwrap();
+        }
+        a.merge(&b.save().unwrap()).unwrap();
+        let mut merged: Vec<usize> = serde_json::from_value(a.get("/recent").unwrap()).unwrap();
+        merged[..2].sort_unstable();
+        assert_eq!(merged, [&[100, 200], &recent[..len - 1]].concat());
+    }
+}
+
+#[test]
+fn old_app_refuses_to_remove_one_of_two_items_that_differ_in_a_field_that_it_lacks() {
+    let cards =
+        json!([{"title": "t", "register": 1}, {"title": "t", "register": 2}, {"title": "u"}]);
+    let new = user(1, &json!({"record_list": cards}));
+    let mut old = Doc::<OldPage>::open(&new.save().unwrap()).unwrap();
+    let mut remove = |index| {
+        old.change_plain(|plain: &mut Value| {
+            plain["board"]["record_list"]
+                .as_array_mut()
+                .unwrap()
+                .remove(index);
+        })
+    };
+    let error = remove(1).unwrap_err().to_string();
+    assert!(error.contains("equal items"), "{error}");
+    remove(2).unwrap();
+    assert_eq!(old.board.record_list.len(), 2);
+}
