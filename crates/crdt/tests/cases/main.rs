@@ -13,6 +13,7 @@ mod hostile_views;
 mod identities;
 mod known_failures;
 mod lww_difference;
+mod lww_upgrades;
 mod many_writers;
 mod memory_limit;
 mod nested;

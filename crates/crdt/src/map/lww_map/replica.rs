@@ -5,6 +5,8 @@ mod checksum;
 mod entries;
 mod error;
 mod index;
+#[cfg(feature = "serde")]
+mod lossless;
 mod message;
 mod progress;
 

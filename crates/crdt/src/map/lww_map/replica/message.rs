@@ -11,6 +11,10 @@ use crate::lattice::Lattice as _;
 use crate::map::LwwMap;
 
 /// A message from one [`LwwReplica`] to another. The feature `serde` makes it serialisable.
+///
+/// Decoding fails if a key or value has a field that this version of its type lacks. The recipient
+/// would otherwise acknowledge the write, and keep another value under its timestamp for good.
+/// Serde hides the unknown fields of flattened structs, and of untagged or internally tagged enums.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[must_use = "the recipient must receive the message"]
@@ -18,6 +22,13 @@ pub struct LwwMessage<K: Ord + Clone, V: Ord + Clone> {
     to: u16,
     progress: Progress,
     /// The entries beyond the recipient's row in `progress`. Empty if there is no such row.
+    #[cfg_attr(
+        feature = "serde",
+        serde(
+            deserialize_with = "super::lossless::deserialize",
+            bound(deserialize = "LwwMap<K, V>: serde::Serialize + serde::Deserialize<'de>")
+        )
+    )]
     entries: LwwMap<K, V>,
     /// The checksum of the sender's whole map.
     checksum: u32,
