@@ -7,7 +7,7 @@
 use crdt::{HybridClock, Lattice as _, LwwMap, Timestamp};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 type Map = LwwMap<String, String>;
@@ -18,6 +18,8 @@ struct Settings {
     map: Map,
     clock: HybridClock,
     file: File,
+    path: PathBuf,
+    node: u16,
 }
 
 /// After an error of the file, open the settings again.
@@ -40,7 +42,14 @@ impl Settings {
         let map = Map::from_entries(rows.collect::<serde_json::Result<Vec<_>>>()?.concat());
         let mut clock = HybridClock::new(node, 60_000)?;
         clock.resume(map.latest_timestamp());
-        Ok(Self { map, clock, file })
+        let path = path.to_owned();
+        Ok(Self {
+            map,
+            clock,
+            file,
+            path,
+            node,
+        })
     }
 
     /// Sets or removes a setting, and returns the delta for the other nodes.
@@ -57,6 +66,28 @@ impl Settings {
         let news = self.map.clone().join_news(other);
         self.clock.observe(news.latest_timestamp(), now_ms)?;
         self.store(&news)
+    }
+
+    /// Gives new timestamps to the writes from a wrong date. Call it when the date is right again,
+    /// and a node has refused the map with `ClockError::Ahead`.
+    fn restamp(&mut self, now_ms: u64) -> Result {
+        let mut clock = HybridClock::new(self.node, 60_000)?;
+        let mut rows = Vec::from_iter(self.map.entries());
+        rows.sort_by_key(|(.., time)| *time);
+        for (.., time) in &mut rows {
+            if clock.observe(*time, now_ms).is_err() {
+                *time = clock.tick(now_ms)?;
+            }
+        }
+
+        // An appended row would lose to the old one.
+        let temporary = self.path.with_extension("new");
+        let mut file = File::create(&temporary)?;
+        writeln!(file, "{}", serde_json::to_string(&rows)?)?;
+        file.sync_data()?;
+        std::fs::rename(temporary, &self.path)?;
+        *self = Self::open(&self.path, self.node)?;
+        Ok(())
     }
 
     fn store(&mut self, news: &Map) -> Result {
@@ -93,5 +124,14 @@ fn main() -> Result {
     // Ada's clock steps back an hour.
     ada.set("theme", Some("blue"), now_ms - 3_600_000)?;
     assert_eq!(ada.map.get("theme"), Some(&"blue".into()));
+
+    // Ben's date is a year ahead for one write, so Ada refuses his later ones too.
+    ben.set("font", Some("serif"), now_ms + 365 * 86_400_000)?;
+    ben.set("theme", Some("green"), now_ms + 1_000)?;
+    assert!(ada.merge(&ben.map, now_ms).is_err());
+    ben.restamp(now_ms + 2_000)?;
+    ada.merge(&ben.map, now_ms + 2_000)?;
+    assert_eq!(ada.map.get("font"), Some(&"serif".into()));
+    assert_eq!(ada.map.get("theme"), Some(&"green".into()));
     Ok(std::fs::remove_dir_all(directory)?)
 }

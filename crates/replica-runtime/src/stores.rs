@@ -146,9 +146,11 @@ impl Node<Timestamped> {
     /// timestamp that is more than a minute ahead. Beyond that, the wall clocks decide the order.
     ///
     /// # Errors
-    /// Fails if the wall clock shows the year 2159 or later.
+    /// Fails while the wall clock is more than a minute ahead of most peers' clocks, or shows the
+    /// year 2159 or later. Only the peers that were reachable in the last 30 s count. Of two nodes,
+    /// the one that is ahead fails, even if the other's clock is the wrong one.
     pub fn timestamp(&self) -> Result<u64, Error> {
-        let time = self.engine.clock.tick(unix_ms());
+        let time = self.engine.clock.tick(self.engine.checked_unix_ms()?);
         let time = time.map_err(|_| RequestError::ClockExhausted {
             may_take_effect: false,
         })?;

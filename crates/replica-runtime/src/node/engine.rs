@@ -21,6 +21,9 @@ use crate::system::{milliseconds, unix_ms};
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
+/// How far a hybrid timestamp may be ahead of a node's clock, in milliseconds.
+pub(super) const DRIFT_BOUND_MS: u64 = 60_000;
+
 /// A running node. Dropping it stops the node.
 pub(crate) struct Engine<P: Policy> {
     /// The builder's settings. Only the service knows the final partitions and quorums.
@@ -43,6 +46,15 @@ impl<P: Policy> Engine<P> {
     pub(super) fn id(&self) -> NodeId {
         let new_id = self.service.notices.standing.borrow().new_id;
         new_id.unwrap_or(self.config.node)
+    }
+
+    /// Returns the wall clock's time, unless it is far ahead of most peers' clocks.
+    pub(crate) fn checked_unix_ms(&self) -> Result<u64, Error> {
+        let (now_ms, ahead_ms) = self.service.notices.clocks.now_and_lead_ms();
+        if ahead_ms > DRIFT_BOUND_MS {
+            return Err(Error::ClockAhead { ahead_ms });
+        }
+        Ok(now_ms)
     }
 
     pub(crate) fn state(&self) -> NodeState {

@@ -122,6 +122,16 @@ pub enum Error {
         /// The addresses, and any error of the connection.
         cause: String,
     },
+    /// The wall clock is too far ahead to [generate a timestamp](super::Node::timestamp).
+    #[error(
+        "this node's clock is {ahead_ms} ms ahead of most of its peers' clocks, and the limit is \
+         {} ms; correct the clock that is wrong",
+        super::engine::DRIFT_BOUND_MS
+    )]
+    ClockAhead {
+        /// The difference in milliseconds.
+        ahead_ms: u64,
+    },
     /// The operating system refused the thread that [`Call::wait`](super::Call::wait) needs.
     #[error("cannot start a thread for the request, so nothing was changed: {0}")]
     NoThread(String),

@@ -1,11 +1,12 @@
 //! The messages between nodes that are no part of replication, and the task that handles them.
 
+mod clocks;
 mod feeds;
 mod gossip;
 mod polls;
 mod seeds;
 
-use replica::{Config, NodeId};
+use replica::{ClockKind, Config, NodeId};
 use replica_proto::members::{self, is_address};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex, Weak};
@@ -21,7 +22,8 @@ use crate::cluster::Seed;
 use crate::host::{Control, Host};
 use crate::net::Frame;
 use crate::net::tcp::SeedError;
-use crate::system::lock;
+use crate::system::{lock, unix_ms};
+use clocks::PeerClocks;
 use feeds::Feeds;
 use gossip::Gossip;
 pub(super) use gossip::{Local, Standing, random_id};
@@ -31,6 +33,9 @@ pub(super) use seeds::Seeds;
 
 /// The interval of heartbeats and retransmissions.
 const TICK: Duration = Duration::from_millis(250);
+
+/// How often a node tells its peers the time, if callers take timestamps from it.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most queued events. Further events are dropped, and their senders repeat them.
 const MAX_EVENTS: usize = 1 << 12;
@@ -47,6 +52,8 @@ pub(super) enum Notice {
     AskAddress(NodeId),
     Address(NodeId, String),
     Members(members::Message),
+    /// The sender's wall clock, in Unix milliseconds, and whether it asks for the receiver's.
+    Clock(u64, bool),
     /// The presence of devices in the named document.
     #[cfg(feature = "documents")]
     Presence(String, crdt::document::cluster::internal::Announcement),
@@ -74,6 +81,7 @@ pub(super) struct Notices {
     /// `None` once the task has started, or will never start.
     unstarted: Mutex<Option<Unstarted>>,
     pub(super) rosters: Rosters,
+    pub(super) clocks: Arc<PeerClocks>,
     pub(super) standing: watch::Receiver<Standing>,
 }
 
@@ -99,6 +107,7 @@ impl Notices {
                 seeds: None,
             })),
             rosters,
+            clocks: Arc::new(PeerClocks::new()),
             standing: standings,
         }
     }
@@ -136,6 +145,7 @@ impl Notices {
             roster: gossip.is_none().then_some(ends.roster),
             gossip,
             lookups: Vec::new(),
+            clocks: (config.clock == ClockKind::Caller).then(|| Arc::clone(&self.clocks)),
         };
         task.publish_layout(host);
         tokio::spawn(task.run(ends.inbox, control, changes));
@@ -207,6 +217,8 @@ struct Task {
     /// The members, unless `gossip` publishes them.
     roster: Option<watch::Sender<Arc<Roster>>>,
     lookups: Vec<(NodeId, oneshot::Sender<String>)>,
+    /// `None` unless callers take timestamps from the nodes.
+    clocks: Option<Arc<PeerClocks>>,
 }
 
 impl Task {
@@ -219,6 +231,7 @@ impl Task {
         // A gossip node has no layout, and so no feeds whose timing depends on the tick.
         let mut ticks = time::interval(self.gossip.as_ref().map_or(TICK, |_| gossip::TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut told_time = time::Instant::now();
         loop {
             let (event, is_tick) = tokio::select! {
                 () = control.ended() => return,
@@ -239,6 +252,13 @@ impl Task {
                 self.feeds.tick(&self.outbox);
                 self.lookups.retain(|(_, found)| !found.is_closed());
                 self.publish_layout(&host);
+                if let Some(clocks) = &self.clocks
+                    && told_time.elapsed() >= CLOCK_INTERVAL
+                {
+                    clocks.expire(clocks::MAX_AGE);
+                    told_time = time::Instant::now();
+                    self.tell_time(host.reachable_nodes(), false);
+                }
                 if let Some(gossip) = &mut self.gossip {
                     gossip.tick(&host, &self.outbox);
                 }
@@ -254,6 +274,8 @@ impl Task {
                     gossip.handle_connected(host, peer, &self.outbox);
                 }
                 self.feeds.ask(peer, &self.outbox);
+                // The peer's own greeting may have come before this node ran.
+                self.tell_time([peer], true);
             }
             Event::Seed(seed, elapsed_ms) => {
                 if let Some(gossip) = &mut self.gossip {
@@ -305,7 +327,26 @@ impl Task {
                 }
             }
             (Notice::Members(message), Some(gossip)) => gossip.receive(from, message, outbox),
+            (Notice::Clock(unix_ms, asks), _) => {
+                if let Some(clocks) = &self.clocks {
+                    clocks.record(from, unix_ms);
+                }
+                self.tell_time(asks.then_some(from), false);
+            }
             _ => {}
+        }
+    }
+
+    /// Sends control frames, because a reading that waits behind data would seem to lag.
+    fn tell_time(&self, peers: impl IntoIterator<Item = NodeId>, asks: bool) {
+        if self.clocks.is_some()
+            && let Some(host) = self.outbox.host.upgrade()
+        {
+            for peer in peers {
+                let mut frame = encode(self.outbox.stamp, &Notice::Clock(unix_ms(), asks));
+                frame.is_control = true;
+                host.send(peer, frame);
+            }
         }
     }
 
@@ -343,7 +384,7 @@ mod tests {
             time_ns: 9,
         };
         let keys = Some(vec!["k".into()]);
-        let notices: [(_, &[u8]); 5] = [
+        let notices: [(_, &[u8]); 6] = [
             (Notice::AskChanges(Some(next)), b"\0\x01\x08\x09"),
             (
                 Notice::Changes(None, Page { keys, next }),
@@ -352,6 +393,7 @@ mod tests {
             (Notice::AskAddress(node), b"\x02\x07"),
             (Notice::Address(node, "h".into()), b"\x03\x07\x01h"),
             (Notice::Members(members::Message::Digest(5)), b"\x04\0\x05"),
+            (Notice::Clock(9, true), b"\x05\x09\x01"),
         ];
         for (notice, bytes) in notices {
             assert_eq!(postcard::to_stdvec(&notice).as_deref(), Ok(bytes));

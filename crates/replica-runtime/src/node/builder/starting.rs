@@ -18,6 +18,7 @@ use crate::host::{BeginError, Home, Host, NodeState};
 use crate::net::tcp::{self, TcpTransport, TransportLimits, TransportOptions};
 use crate::net::{Handler, listen};
 use crate::node::defaults::{Defaults, timestamped_read_quorum};
+use crate::node::engine::DRIFT_BOUND_MS;
 use crate::node::identity::{Identity, without_paths};
 use crate::node::notices::Seeds;
 use crate::node::place::{Opened, Place};
@@ -25,9 +26,6 @@ use crate::node::service::NodeService;
 use crate::node::stopper::Stopper;
 use crate::node::writers::Writers;
 use crate::node::{Engine, Node, StartError, Value, horizon};
-
-/// How far a hybrid timestamp may be ahead of a node's clock, in milliseconds.
-const DRIFT_BOUND_MS: u64 = 60_000;
 
 /// The time between checksum comparisons of the replicas, in milliseconds.
 const AUDIT_INTERVAL_MS: u64 = 600_000;
