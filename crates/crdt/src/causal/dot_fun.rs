@@ -10,6 +10,7 @@ use crate::causal::search::Search;
 use crate::causal::{CausalContext, Cell, Dot, DotStore, Edit, Knows};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
+use crate::collections::sort::sort_by;
 use crate::collections::text;
 use crate::memory_use::spilled_bytes;
 
@@ -127,6 +128,12 @@ impl<V> DotFun<V> {
         Ok(())
     }
 
+    fn sort(&mut self) {
+        if !self.events.is_sorted_by_key(|event| event.0) {
+            sort_by(&mut self.events, |a, b| a.0.cmp(&b.0));
+        }
+    }
+
     fn position(&self, dot: Dot) -> Result<usize, usize> {
         self.events.binary_search_by_key(&dot, |e| e.0)
     }
@@ -195,10 +202,11 @@ impl<V> Default for DotFun<V> {
 
 impl<V> FromIterator<(Dot, V)> for DotFun<V> {
     fn from_iter<I: IntoIterator<Item = (Dot, V)>>(iter: I) -> Self {
-        let mut store = Self::default();
-        for (dot, value) in iter {
-            store.insert(dot, value);
-        }
+        let mut store = Self {
+            events: iter.into_iter().collect(),
+        };
+        store.sort();
+        store.events.dedup_by_key(|event| event.0);
         store
     }
 }
@@ -242,14 +250,15 @@ impl<V: Clone + Ord + Debug + Hash> DotStore for DotFun<V> {
             }
             None => !theirs.knows(*dot),
         });
-        changed |= self.events.len() != held;
+        let kept = self.events.len();
         for (dot, value) in &other.events {
-            if !mine.knows(*dot) {
-                changed |= !self.is_live(*dot);
-                self.insert(*dot, value.clone());
+            let position = || self.events[..kept].binary_search_by_key(dot, |event| event.0);
+            if !mine.knows(*dot) && position().is_err() {
+                self.events.push((*dot, value.clone()));
             }
         }
-        changed
+        self.sort();
+        changed || kept != held || self.events.len() != kept
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {

@@ -87,3 +87,17 @@ pub(crate) fn has_any(store: &impl DotStore, events: &CausalContext) -> bool {
     store.search_dots(Some(events), &mut search);
     search.is_done()
 }
+
+/// Returns `true` if the contexts of a join share no event, and a store of `len` entries is worth
+/// that check. A large context would otherwise be read again for each small store under it.
+pub(crate) fn are_disjoint(
+    mine: &impl super::Knows,
+    theirs: &impl super::Knows,
+    len: usize,
+) -> bool {
+    let theirs = theirs
+        .as_context()
+        .filter(|it| !it.has_more_ranges_than(len + 16));
+    let contexts = mine.as_context().zip(theirs);
+    contexts.is_some_and(|(mine, theirs)| !mine.intersects(theirs))
+}

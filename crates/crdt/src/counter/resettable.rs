@@ -111,7 +111,7 @@ impl ResettableCounter {
 
     /// Returns the runs that a join with `other` can change: those of the replicas that it names.
     fn affected_by(&self, other: &Self, theirs: &impl Knows) -> List {
-        let is_small = |seen: &&CausalContext| seen.replica_count() < self.runs.len() / 4;
+        let is_small = |seen: &&CausalContext| !seen.has_more_ranges_than(self.runs.len() / 4);
         let Some(seen) = theirs.as_context().filter(is_small) else {
             return self.list();
         };

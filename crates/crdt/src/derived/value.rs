@@ -55,13 +55,14 @@ fn check_kept(stored: &Tree, kept: &Tree) -> Result<(), String> {
             zip(stored, kept).try_for_each(|(stored, kept)| check_kept(stored, kept))
         }
         (Tree::Map(stored), Tree::Map(kept)) => {
-            let by_name: BTreeMap<_, _> = kept.iter().map(|it| (it.0.as_text(), it)).collect();
+            // A name matches once, or repeating it would compare one large value many times.
+            let mut by_name: BTreeMap<_, _> = kept.iter().map(|it| (it.0.as_text(), it)).collect();
             // Other keys can gain fields themselves, so they are matched in their order.
             let mut others = kept.iter().filter(|it| !it.0.is_text());
             stored.iter().try_for_each(|(key, value)| {
                 let kept = match key.as_text() {
                     None => others.next(),
-                    name => by_name.get(&name).copied(),
+                    name => by_name.remove(&name),
                 };
                 let kept = kept.ok_or_else(|| unknown(key))?;
                 check_kept(key, &kept.0).and_then(|()| check_kept(value, &kept.1))

@@ -264,7 +264,10 @@ mod wire {
                 let error = InvalidBytes::Empty("an entry of a map");
                 return Err(serde::de::Error::custom(error));
             }
-            Ok(entries.into_iter().collect())
+            // A join would copy each value once for every map around it.
+            Ok(Self {
+                entries: entries.into_iter().collect(),
+            })
         }
     }
 }

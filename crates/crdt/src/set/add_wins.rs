@@ -13,6 +13,7 @@ use hashbrown::HashSet;
 use crate::causal::contents::wants_contents;
 use crate::causal::dot_blocks::{self, DotBlocks, DotChange};
 use crate::causal::dot_store::{digest_of_range, look_for};
+use crate::causal::search::are_disjoint;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotStore, Edit, Knows, value_index};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
@@ -299,9 +300,8 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
         if self.lookup.get().is_some() && self.changes_much(mine, other, theirs) {
             self.lookup.forget();
         }
-        let contexts = mine.as_context().zip(theirs.as_context());
         // Neither side has seen any event of the other, so all live events of both stay.
-        let is_disjoint = contexts.is_some_and(|(mine, theirs)| !mine.intersects(theirs));
+        let is_disjoint = are_disjoint(mine, theirs, other.adds.len());
         let counted = if is_disjoint { other.live_digest } else { 0 };
         let mut digest = self.live_digest.wrapping_add(counted);
         let mut lookup = self.lookup.get_mut();

@@ -323,21 +323,22 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
 
     /// Checks that all cells are valid and non-empty, that I1 holds, and that no dot is live twice.
     pub(crate) fn validate(&self) -> Result<(), InvalidBytes> {
-        for (key, cell) in self.entries.iter() {
+        for (_, cell) in self.entries.iter() {
             cell.validate()?;
             if cell.is_bottom() {
                 return Err(InvalidBytes::Empty("a cell"));
             }
+        }
+        // Cells that repeat a long range would each be compared with a large context.
+        let live = self.entries().flat_map(|(_, cell)| cell.dot_ranges());
+        CausalContext::of_disjoint(live).ok_or(InvalidBytes::DotTwice)?;
+        for (key, cell) in self.entries.iter() {
             let known = self.knowledge.of_key(key);
             if !known.unknown_of(&cell.dot_ranges().collect()).is_empty() {
                 return Err(InvalidBytes::LiveDotUnknown);
             }
         }
-        let live = self.entries().flat_map(|(_, cell)| cell.dot_ranges());
-        match CausalContext::of_disjoint(live) {
-            Some(_) => Ok(()),
-            None => Err(InvalidBytes::DotTwice),
-        }
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use core::hash::Hash;
 
 use super::DotMap;
 use super::searching::FEW_KEYS;
-use crate::causal::search::{has_any, joined_ranges};
+use crate::causal::search::{are_disjoint, has_any, joined_ranges};
 use crate::causal::{CausalContext, DotStore, Knows, NewJoin, Search, live_digest};
 use crate::collections::sorted_map::{Fresh, Met, Policy};
 use crate::map::key_index::KeyIndex;
@@ -126,8 +126,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         theirs: &impl Knows,
         tell: impl FnMut(&K, bool, Option<&S>),
     ) {
-        let contexts = mine.as_context().zip(theirs.as_context());
-        let is_disjoint = contexts.is_some_and(|(mine, theirs)| !mine.intersects(theirs));
+        let is_disjoint = are_disjoint(mine, theirs, other.len());
         let news = if is_disjoint { other.live_digest } else { 0 };
         let mut join = Join {
             mine,

@@ -142,12 +142,13 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     fn are_few(&self, events: &CausalContext) -> bool {
         let index = self.keys_by_dot.get().filter(|_| is_brief(events));
         let size = index.map_or(0, KeyIndex::size).max(self.len());
-        size >= INDEX_FROM && events.event_count() < size as u64 / 4
+        size >= INDEX_FROM && events.has_at_most(size / 4 - 1)
     }
 
     /// Returns `true` if the index has `events` under a few keys, as after a paste into one text.
     fn is_local(&self, events: &CausalContext) -> bool {
         let index = self.keys_by_dot.get();
+        let index = index.filter(|it| is_brief(events) || !events.has_more_ranges_than(it.size()));
         let Some(index) = index.filter(|it| it.size() >= INDEX_FROM) else {
             return false;
         };
