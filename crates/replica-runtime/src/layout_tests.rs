@@ -68,6 +68,7 @@ fn tcp_modules_import_only_from_lower_modules() {
         "error",
         "options",
         "heartbeats",
+        "local_ips",
         "counters",
         "addresses",
         "batch",

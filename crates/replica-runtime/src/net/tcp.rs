@@ -77,6 +77,7 @@ mod handshake;
 mod heartbeats;
 mod joining;
 mod lane;
+mod local_ips;
 mod options;
 mod peer;
 mod peers;
@@ -241,7 +242,7 @@ impl TcpTransport {
                 Role::Closed => None,
                 Role::Open(address) | Role::Gossip(address) => Some(address),
             },
-            local_ip: Mutex::default(),
+            local_ips: Mutex::default(),
             tasks: Arc::downgrade(&tasks),
             runtime: Handle::current(),
             stopped,
@@ -392,7 +393,7 @@ impl Transport for TcpTransport {
             return candidates.into_iter().next();
         }
         let own = shared.own_address.as_ref()?;
-        let address = match *lock(&shared.local_ip) {
+        let address = match lock(&shared.local_ips).best() {
             Some(ip) => handshake::with_host(own, ip),
             None => own.clone(),
         };

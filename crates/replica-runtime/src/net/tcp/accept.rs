@@ -214,7 +214,7 @@ async fn greet(
             return Err(error);
         }
     };
-    shared.note_local(local);
+    lock(&shared.local_ips).note(local, address.ip(), true);
     if hello.to == joining::ANY_MEMBER {
         let reply = match hello.purpose {
             Purpose::Seed => seeds::reply(shared, &hello, (address.ip(), local)),

@@ -26,6 +26,7 @@ use super::stream::{Stream, connect_to_one, read_frame, write_frame};
 use super::writer::Writer;
 use crate::cluster::ClusterId;
 use crate::net::tls::Identity;
+use crate::system::lock;
 
 /// The most bytes that wait in the kernel. The others stay in the queue, where they can expire.
 #[cfg(target_os = "linux")]
@@ -291,8 +292,10 @@ impl Dialler {
         let times = self.shared.options.timeouts.clone();
         let tcp = connect_to_one(shown, times.connect, addresses).await?;
         let address = tcp.peer_addr()?;
+        let local = tcp.local_addr()?.ip();
         let greeted = time::timeout(times.handshake, self.greet(tcp)).await;
         let greeted = greeted.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))?;
+        lock(&self.shared.local_ips).note(local, address.ip(), false);
         self.last_good = Some((name.to_owned(), address));
         Ok(greeted)
     }

@@ -1,7 +1,6 @@
 //! The state that the tasks of a transport share.
 
 use replica::NodeId;
-use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
@@ -11,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::counters::Counters;
+use super::local_ips::LocalIps;
 use super::options::TransportOptions;
 use super::peer::Peer;
 use super::protocol::Lane;
@@ -18,7 +18,6 @@ use super::resolver::Resolver;
 use super::table::Peers;
 use crate::cluster::ClusterId;
 use crate::net::Handler;
-use crate::system::lock;
 
 /// The state that all tasks share.
 pub(super) struct Shared {
@@ -33,8 +32,7 @@ pub(super) struct Shared {
     pub(super) peers: Peers,
     /// The address that this node gives to its peers, if it accepts unlisted nodes.
     pub(super) own_address: Option<String>,
-    /// The IP address at which other nodes have reached this one.
-    pub(super) local_ip: Mutex<Option<IpAddr>>,
+    pub(super) local_ips: Mutex<LocalIps>,
     /// The reference is weak, so that dropping the transport ends its tasks.
     pub(super) tasks: Weak<Mutex<JoinSet<()>>>,
     pub(super) runtime: Handle,
@@ -78,15 +76,6 @@ impl Shared {
     pub(super) fn may_warn(&self) -> bool {
         let now = self.started.elapsed().as_secs() + 1;
         self.last_warning.swap(now, Relaxed) != now
-    }
-
-    /// Records the IP address at which a node has reached this one.
-    pub(super) fn note_local(&self, ip: IpAddr) {
-        let mut known = lock(&self.local_ip);
-        // Only nodes on the same machine can use a loopback address.
-        if known.is_none() || !ip.to_canonical().is_loopback() {
-            *known = Some(ip);
-        }
     }
 
     /// Reports a change in a peer's reachability.

@@ -205,16 +205,10 @@ impl Gossip {
     }
 
     /// Publishes the node's address once the transport knows it. A node on `0.0.0.0` learns it from
-    /// the connections that it accepts, and keeps the first that other machines can use.
+    /// its connections, and may find a better one later.
     fn follow_address(&mut self, host: &Host) {
-        let is_local = |address: &str| {
-            let parsed = address.parse::<std::net::SocketAddr>();
-            parsed.is_ok_and(|it| it.ip().is_loopback())
-        };
-        let published = self.members.address();
-        if published.is_none_or(is_local)
-            && let Some(address) = host.address_of(self.members.own())
-            && Some(&*address) != published
+        if let Some(address) = host.address_of(self.members.own())
+            && Some(&*address) != self.members.address()
         {
             self.members.set_address(address);
         }
