@@ -486,7 +486,8 @@ impl Config {
     /// - If `K - W + 1` is less than a majority of `K`, a majority is required. Any two recoveries
     ///   then share a source, which tells the later recovery about the earlier one.
     /// - The number never exceeds the `K - 1` other replicas. With `W = 1` all of them are
-    ///   required, and a write that only this node stored is lost.
+    ///   required, and a write that only this node stored is lost. With `K = 1`, a
+    ///   [durable](Self::durable) node waits until the loss is accepted.
     pub const fn sources_needed(&self) -> usize {
         let k = self.replication_factor;
         let w = self.write_quorum;

@@ -240,6 +240,7 @@ impl Lifecycle {
         }
         self.tenure.copy = None;
         let mut recovery = Recovery::after_loss().with_old_data(cx.local.knowledge());
+        recovery.is_blank = self.recovery_mut().is_some_and(|it| it.is_blank);
         if cx.local.replica().map().entry_count() > 0 {
             recovery.sources.starts_with_transfer = false;
         }

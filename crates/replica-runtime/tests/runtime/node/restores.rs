@@ -3,7 +3,7 @@
 use replica_runtime::crdt::{AddWinsSet, Causal, Lattice as _};
 use replica_runtime::disk::restore_snapshot;
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Change, Level, Siblings, SnapshotError, StartError, Value};
+use replica_runtime::{Change, Level, NodeState, Siblings, SnapshotError, StartError, Value};
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -267,5 +267,45 @@ async fn node_without_a_directory_refuses_a_snapshot() -> TestResult {
     let backup = tempfile::tempdir()?;
     let refused = cluster.node(1).snapshot(backup.path().join("1")).await;
     assert!(matches!(refused, Err(SnapshotError::NoDirectory)));
+    Ok(())
+}
+
+#[tokio::test]
+async fn sole_replica_that_has_lost_its_disk_serves_only_once_loss_is_accepted() -> TestResult {
+    for founders in [1, 3] {
+        let data = tempfile::tempdir()?;
+        let on_disk = on_disk(data.path());
+        let configure = move |id, builder| on_disk(id, builder).replication_factor(1);
+        let mut cluster = Cluster::<Text>::start_with(founders, configure).await;
+        for _ in founders..3 {
+            let id = cluster.join().await;
+            cluster
+                .change(Change::new().add(id).replication_factor(1))
+                .await?;
+        }
+        let keys = Vec::from_iter((0..30).map(|key| key.to_string()));
+        for key in &keys {
+            cluster.node(1).put(key, &text("v")).await?;
+        }
+        let lost = cluster.node(3).local_keys("").await?.remove(0);
+        cluster.stop(3).await;
+        fs::remove_dir_all(data.path().join("3"))?;
+        // A second restart must not end the wait.
+        for _ in 0..2 {
+            cluster.restart(3).await;
+            let read = cluster
+                .node(1)
+                .get(&lost)
+                .timeout(Duration::from_secs(2))
+                .await;
+            assert!(read.is_err(), "{founders} founders: {read:?}");
+            cluster.stop(3).await;
+        }
+        cluster.restart(3).await;
+        until(async || cluster.node(3).status().state == NodeState::Recovering).await;
+        cluster.node(3).accept_data_loss().await?;
+        assert_eq!(cluster.node(1).get(&lost).await?, None);
+        cluster.shutdown().await;
+    }
     Ok(())
 }

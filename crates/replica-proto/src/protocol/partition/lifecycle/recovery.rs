@@ -40,7 +40,7 @@ use crate::api::{NodeId, Policy, incarnation_number, node_of};
 use crate::protocol::Now;
 use crate::protocol::message::{Extent, Message, SyncAnswer};
 use crate::protocol::partition::context::Context;
-use crate::protocol::partition::membership::Membership;
+use crate::protocol::partition::membership::{Membership, Role};
 
 /// The progress of a node that does not serve yet.
 #[derive(Debug, Default)]
@@ -52,6 +52,8 @@ pub(crate) struct Recovery {
     is_loss_accepted: bool,
     /// Whether the node has data from a previous replica ID.
     has_old_data: bool,
+    /// Whether the node has not served since it started without stored state.
+    pub(super) is_blank: bool,
     goal: Goal,
 }
 
@@ -68,7 +70,10 @@ enum Goal {
 impl Recovery {
     /// Creates the recovery of a node that has lost its data.
     pub(super) fn after_loss() -> Self {
-        let mut recovery = Self::default();
+        let mut recovery = Self {
+            is_blank: true,
+            ..Self::default()
+        };
         recovery.sources.starts_with_transfer = true;
         recovery
     }
@@ -361,8 +366,17 @@ impl Recovery {
             needed.min(self.reconciled_peers())
         } else {
             // A sole replica waits until it is sure that the partition has not gained others.
-            needed.max(usize::from(cx.doubts_layout))
+            needed.max(usize::from(cx.doubts_layout || self.awaits_operator(cx)))
         }
+    }
+
+    /// Returns whether the node has lost its disk, so that it may not serve without a source.
+    fn awaits_operator<P: Policy>(&self, cx: &Context<P>) -> bool {
+        self.is_blank
+            && !self.has_old_data
+            && cx.config.durable
+            && cx.members.has_role(Role::Owner)
+            && cx.members.former().is_none()
     }
 
     const fn entering(&self) -> Option<&Entering> {
