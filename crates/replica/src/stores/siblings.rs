@@ -122,6 +122,10 @@ struct State {
     incoming: Queue,
     /// Encoded when they were written, so that what cannot be sent is not written.
     outgoing: Queue,
+    /// A version for a peer that has sent an outdated one, and may have lost its data.
+    correction: Option<Vec<u8>>,
+    /// The most writes that a peer has credited to this node.
+    claimed: u64,
     conflicts: u64,
 }
 
@@ -181,7 +185,9 @@ impl<C: Codec<Update>> Node<C> {
     /// before a restart.
     ///
     /// A restarted node that is not restored counts its writes from 1 again, and the other nodes
-    /// discard those writes as outdated.
+    /// discard those writes as outdated. If their reply counts more writes than the node has made,
+    /// it fails with [`UpdateError::OwnFuture`], and so does each [`put`](Self::put) until the node
+    /// is restored.
     ///
     /// `messages` MUST contain every update that this node has sent, or a later update that
     /// replaced it. So persist each update before you send it. If the saved messages are lost, wait
@@ -213,8 +219,9 @@ impl<C: Codec<Update>> Node<C> {
     /// [`take_messages`](Self::take_messages).
     ///
     /// # Errors
-    /// Fails if the key, value or message exceeds its size limit, the outgoing queue is full, or
-    /// the codec cannot encode the update. A failed write changes nothing.
+    /// Fails if the key, value or message exceeds its size limit, the outgoing queue is full, the
+    /// codec cannot encode the update, or the node must be [`restored`](Self::restored). A failed
+    /// write changes nothing.
     pub fn put(&self, key: String, value: Vec<u8>) -> Result<(), UpdateError> {
         self.write(key, value, |update, outgoing| {
             let message = C::encode(update)?;
@@ -237,8 +244,12 @@ impl<C: Codec<Update>> Node<C> {
         let held = state.registers.get(&key).map(MvRegister::clock);
         let mut clock = held.unwrap_or_default();
         let own = self.replica(self.id);
-        let made = state.clock.counter(own).checked_add(1);
-        let event = Dot::new(own, made.ok_or(UpdateError::CounterExhausted)?);
+        let (claimed, made) = (state.claimed, state.clock.counter(own));
+        if claimed > made {
+            return Err(UpdateError::OwnFuture { claimed, made });
+        }
+        let next = made.checked_add(1);
+        let event = Dot::new(own, next.ok_or(UpdateError::CounterExhausted)?);
         clock.raise(event);
         let update = Update {
             key,
@@ -329,6 +340,7 @@ impl<C: Codec<Update>> Node<C> {
         let claimed = clock.counter(own);
         let made = state.clock.counter(own);
         if claimed > made {
+            state.claimed = state.claimed.max(claimed);
             return Err(UpdateError::OwnFuture { claimed, made });
         }
         if let Some(register) = state.registers.get(&update.key) {
@@ -387,7 +399,7 @@ impl<C: Codec<Update>> Node<C> {
     }
 
     /// Decodes and applies all messages that were [delivered](Self::deliver) before this call. A
-    /// rejected message changes nothing.
+    /// rejected message changes no data.
     pub fn process_messages(&self) -> Processed {
         let mut processed = Processed::default();
         // Those that are delivered meanwhile wait for the next call, or this one may never end.
@@ -396,9 +408,16 @@ impl<C: Codec<Update>> Node<C> {
             let Some(message) = self.state_mut().incoming.pop() else {
                 break;
             };
-            let received = C::decode(&message)
-                .map_err(UpdateError::from)
-                .and_then(|update| self.receive(update));
+            let received =
+                C::decode(&message)
+                    .map_err(UpdateError::from)
+                    .and_then(|update: Update| {
+                        let is_new = self.receive(update.clone())?;
+                        if !is_new {
+                            self.correct(update);
+                        }
+                        Ok(is_new)
+                    });
             match received {
                 Ok(true) => processed.applied += 1,
                 Ok(false) => processed.superfluous += 1,
@@ -408,12 +427,34 @@ impl<C: Codec<Update>> Node<C> {
         processed
     }
 
-    /// Removes and returns the messages in the outgoing queue.
+    /// Replies to an `ignored` update with a version that has replaced it. If a restarted node has
+    /// written the update, that node learns that its writes are being ignored.
+    fn correct(&self, ignored: Update) {
+        let mut versions = self.versions(&ignored.key).into_iter();
+        let Some((value, vector_clock)) = versions.find(|(_, clock)| {
+            let mut entries = clock.iter().zip(&ignored.vector_clock);
+            *clock != ignored.vector_clock && entries.all(|(held, sent)| held >= sent)
+        }) else {
+            return;
+        };
+        let newer = Update {
+            value,
+            vector_clock,
+            ..ignored
+        };
+        self.state_mut().correction = C::encode(&newer).ok();
+    }
+
+    /// Removes and returns the messages in the outgoing queue. After an outdated update, they
+    /// include the version that has replaced it.
     ///
     /// The caller must deliver each message to every other node. Messages may be reordered and
     /// duplicated.
     pub fn take_messages(&self) -> Vec<Vec<u8>> {
-        self.state_mut().outgoing.take()
+        let mut state = self.state_mut();
+        let mut messages = state.outgoing.take();
+        messages.extend(state.correction.take());
+        messages
     }
 
     /// Encodes every stored version as a message, for example to update a node that has missed

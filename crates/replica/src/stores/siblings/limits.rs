@@ -94,10 +94,12 @@ pub enum UpdateError {
     #[error("the update's vector clock is all zeros")]
     Empty,
     /// The update's vector clock counts more writes by this node than this node has made. Either
-    /// another node uses the same ID, or this node has lost its data.
+    /// another node uses the same ID, or this node has lost its data. It then refuses writes until
+    /// it is [restored](super::Node::restored).
     #[error(
         "the update's vector clock counts {claimed} writes by this node, but this node has made \
-         {made}: another node uses the same ID, or this node has lost its data"
+         {made}: another node uses the same ID, or this node has lost its data and must be \
+         `restored`"
     )]
     OwnFuture {
         /// This node's entry in the update's vector clock.

@@ -257,3 +257,37 @@ fn a_restored_node_counts_on_also_if_its_last_update_was_replaced() {
     assert_eq!(after.get("z"), [(b"d".to_vec(), vec![3, 0, 0])]);
     assert!(small().restored([vec![0xff]]).is_err());
 }
+
+#[test]
+fn restarted_node_learns_that_its_put_was_ignored_and_refuses_more() -> Result<(), UpdateError> {
+    let send = |from: &Node, to: &Node| {
+        for message in from.take_messages() {
+            to.deliver(message).expect("within the limits");
+        }
+        to.process_messages()
+    };
+    for puts in [3, 4, 100] {
+        let [first, peer] = [0, 1].map(|id| Node::<Postcard>::new(id, 2));
+        for _ in 0..puts {
+            first.put("k".into(), b"old".into())?;
+        }
+        send(&first, &peer);
+
+        let restarted = Node::new(0, 2);
+        restarted.put("k".into(), b"new".into())?;
+        assert_eq!(send(&restarted, &peer).superfluous, 1);
+        let lost = UpdateError::OwnFuture {
+            claimed: puts,
+            made: 1,
+        };
+        assert_eq!(send(&peer, &restarted).refused, std::slice::from_ref(&lost));
+        assert_eq!(restarted.put("k".into(), b"new".into()), Err(lost));
+
+        let restored = restarted.restored(peer.all_messages()?)?;
+        restored.put("k".into(), b"new".into())?;
+        send(&restored, &peer);
+        assert_eq!(peer.get("k"), restored.get("k"));
+        assert_eq!(peer.get("k")[0].0, b"new");
+    }
+    Ok(())
+}
