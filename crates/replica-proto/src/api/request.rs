@@ -84,8 +84,8 @@ pub enum Level {
     /// memory and hands it to the missing replicas when they return.
     ///
     /// A read returns the newest value among the reachable replicas, and among the stand-ins if a
-    /// replica is unreachable or late. It does not fail because of a missing quorum, so it can miss
-    /// a write that only unreachable nodes hold.
+    /// replica is unreachable or late. It fails only if too many reachable nodes do not reply, so
+    /// it can miss a write that only unreachable nodes hold.
     ///
     /// Requests at other levels ignore stand-ins. Until a stand-in has handed a write to the
     /// replicas, a read at `Quorum` can therefore miss that write, although it was acknowledged at

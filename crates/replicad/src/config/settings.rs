@@ -404,7 +404,7 @@ settings! {
         /// detect corruption. 0 disables audits.
         audit_interval_ms: u64 = Integer(0, 24 * HOUR_MS, "milliseconds"), Preset("600000");
         /// How long a restarted node waits for enough replicas to confirm that its data on disk is not an older copy. After
-        /// this time, the node serves without confirmation. 0 disables the wait.
+        /// this time, the node serves without confirmation, unless its files show that they are a copy. 0 disables the wait.
         restart_patience_ms: u64 = Integer(0, 24 * HOUR_MS, "milliseconds"), Preset("5000");
         /// Time allowed for a client to complete the TLS handshake. If a password is required, the client then has the same
         /// time again to authenticate.
