@@ -11,9 +11,7 @@ use crate::map::undo::{differing_keys, inverse_of_entry};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
-use crate::traits::undo::{
-    Inverse, Undo, inverse_of_content, may_remove, restore_sequence,
-};
+use crate::traits::undo::{Inverse, Undo, inverse_of_content, may_remove, restore_sequence};
 
 /// A change to the position of one item. An item can lack a position.
 struct Move {
