@@ -88,11 +88,16 @@ impl<T: Undo> Undo for Optional<T> {
             let created = self.created_beyond(old, [old, self], dots);
             let is_restored = old.store.keys().next_back().copied() >= after;
             let restored = is_restored.then(|| dots.clone());
+            let left = live(self);
             return Inverse::new(move |edit: &mut Edit<'_, Self>| {
                 let mut is_removed = false;
                 for (generation, creators, content) in created {
-                    is_removed =
-                        edit.revert_creation(generation, creators, content, restored.as_ref());
+                    is_removed = edit.revert_creation(
+                        generation,
+                        creators,
+                        (&left, content),
+                        restored.as_ref(),
+                    );
                 }
                 if is_removed {
                     restoration.apply(edit);
@@ -227,7 +232,7 @@ impl<T: Undo> Edit<'_, Optional<T>> {
         &mut self,
         generation: u64,
         creator_count: usize,
-        content: Inverse<T>,
+        (left, content): (&CausalContext, Inverse<T>),
         restored: Option<&CausalContext>,
     ) -> bool {
         if !self.is_created(generation) {
@@ -253,7 +258,7 @@ impl<T: Undo> Edit<'_, Optional<T>> {
                 return false;
             }
 
-            let is_removed = may_remove(value, || content, !own.is_empty(), events);
+            let is_removed = may_remove(value, left, || content, !own.is_empty(), events);
             if is_removed {
                 remove_observed(entry, &CausalContext::default());
                 entry.first().add(false);

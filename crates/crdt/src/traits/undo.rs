@@ -198,18 +198,19 @@ pub(crate) fn inverse_of_content<T: Undo>(
 }
 
 /// Returns whether the undo of a record's creation removes that record, which now reads as `now`.
-/// `content` gives the inverse of what the step wrote in it.
+/// The step has `left` these events in it, and `content` gives the inverse of what it wrote.
 ///
-/// Other users' content goes with the record only in the redo of its removal. That, and the loss of
+/// Others' later content goes with the record only in the redo of its removal. That, and the loss of
 /// this user's other edits, requires that the creation `is_own` and that no step was skipped.
 pub(crate) fn may_remove<T: Undo>(
     now: &T,
+    left: &CausalContext,
     content: impl FnOnce() -> Inverse<T>,
     is_own: bool,
     events: &mut Events,
 ) -> bool {
     let writer = events.next_dot().replica;
-    let is_unshared = || now.dot_ranges().all(|range| range.replica == writer);
+    let is_unshared = || live(now).difference(left).replicas().all(|it| it == writer);
     if is_own && !events.undo.has_skipped && (!events.undo.spares_others || is_unshared()) {
         return true;
     }

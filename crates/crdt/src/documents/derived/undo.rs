@@ -76,6 +76,7 @@ impl<E: Enum<Fields: Undo> + 'static> OneOf<E> {
         let cleared = Box::new(fields.unknown_to(&written.unwrap_or_default()));
         let mut content = fields.inverse_of_creation(&cleared, &differing(fields, &cleared));
         let own = names.live_of(dots);
+        let left = live(fields);
         let restoration = invert(&cleared, &old.store.1, dots);
 
         names
@@ -94,6 +95,7 @@ impl<E: Enum<Fields: Undo> + 'static> OneOf<E> {
                     let now = Box::new(all.unknown_to(&outside_variant(all)));
                     if !may_remove(
                         &*now,
+                        &left,
                         || mem::take(&mut content),
                         has_own_event(names, events),
                         events,

@@ -59,7 +59,13 @@ impl Undo for Node {
                 let content = || inverse_of([None, Some(&*left)], &live(&*left));
                 let is_kept_by_others = is_shared && !events.undo.has_skipped;
                 if !is_kept_by_others
-                    && !may_remove(&without_hidden(now, &left), content, false, events)
+                    && !may_remove(
+                        &without_hidden(now, &left),
+                        &live(&*left),
+                        content,
+                        false,
+                        events,
+                    )
                 {
                     return;
                 }

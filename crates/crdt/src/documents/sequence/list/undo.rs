@@ -11,7 +11,7 @@ use crate::map::undo::{differing_keys, inverse_of_entry};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
-use crate::traits::undo::{Inverse, Undo, inverse_of_content, may_remove, restore_sequence};
+use crate::traits::undo::{Inverse, Undo, inverse_of_content, live, may_remove, restore_sequence};
 
 /// A change to the position of one item. An item can lack a position.
 struct Move {
@@ -41,8 +41,9 @@ impl<T: Undo> Undo for OrList<T> {
             let is_present = self.shown(after).is_some();
             let is_inserted = is_present && old.shown(before).is_none();
             if is_inserted && self.removal_wins {
+                let left = self.shown(after).map(live).unwrap_or_default();
                 let content = inverse_of_content(id, self.shown(after), dots);
-                all = all.then(Self::inverse_of_record(id, content));
+                all = all.then(Self::inverse_of_record(id, left, content));
                 continue;
             }
 
@@ -87,12 +88,12 @@ impl<T: Undo> Undo for RecordList<T> {
 
 impl<T: Undo> OrList<T> {
     /// Returns the edit that removes a record, which a step has inserted with `content`.
-    fn inverse_of_record(id: Dot, content: Inverse<T>) -> Inverse<Self> {
+    fn inverse_of_record(id: Dot, left: CausalContext, content: Inverse<T>) -> Inverse<Self> {
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let (list, _, events) = edit.parts();
             if list
                 .by_id(id)
-                .is_some_and(|now| may_remove(now, || content, true, events))
+                .is_some_and(|now| may_remove(now, &left, || content, true, events))
             {
                 edit.remove_by_id(id);
             }

@@ -31,17 +31,23 @@ impl<T: Undo> Undo for Tree<T> {
         if is_untouched([old, self], dots) {
             return Inverse::default();
         }
-        let ids = self.touched_since(old, dots);
+        let mut ids = self.touched_since(old, dots);
         let mut inserted = Vec::new();
         let mut values = Vec::new();
         for &id in &ids {
             let both = [old, self].map(|tree| tree.store.1.get(&id).map(|(_, value)| value));
             match [old, self].map(|tree| tree.get(id).is_some()) {
-                [false, true] => inserted.push((id, inverse_of_content(id, both[1], dots))),
+                [false, true] => {
+                    let left = both[1].map(live).unwrap_or_default();
+                    inserted.push((id, left, inverse_of_content(id, both[1], dots)));
+                }
                 [_, is_present] => values.push((id, is_present, inverse_of(both, dots))),
             }
         }
         let mut departures = self.departures(old, dots, &ids);
+        // A restored node can bring back children that the step has not written.
+        let restored = inserted.iter().filter(|(id, ..)| !dots.contains(*id));
+        ids.extend(restored.flat_map(|(id, ..)| self.children(Some(*id))));
         let slots = inverse_of_slots(old.slots(), self.slots(), dots);
         let was_dropped = self.is_bottom();
         let had_events = !old.is_bottom();
@@ -180,13 +186,13 @@ impl Departure {
 /// not `touched` counts as another user's content, and a node that stays keeps its ancestors.
 fn removable<T: Undo>(
     edit: &mut Edit<'_, Tree<T>>,
-    inserted: Vec<(Dot, Inverse<T>)>,
+    inserted: Vec<(Dot, CausalContext, Inverse<T>)>,
     touched: &BTreeSet<Dot>,
 ) -> Vec<Dot> {
     let (tree, _, events) = edit.parts();
     let mut ids = Vec::new();
     let mut spared = BTreeSet::new();
-    for (id, content) in inserted {
+    for (id, left, content) in inserted {
         let is_sparing = events.undo.spares_others || events.undo.has_skipped;
         if is_sparing
             && tree
@@ -196,7 +202,7 @@ fn removable<T: Undo>(
             events.undo.is_used_up = true;
         } else if tree
             .get(id)
-            .is_some_and(|now| may_remove(now, || content, true, events))
+            .is_some_and(|now| may_remove(now, &left, || content, true, events))
         {
             ids.push(id);
             continue;

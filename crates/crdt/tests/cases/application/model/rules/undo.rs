@@ -100,10 +100,12 @@ fn has_content(place: &Place) -> bool {
     place.live().any(|it| is_content(it.1)) || place.children.iter().any(is_shown)
 }
 
-/// Returns `true` if a live fact in the place is not by `writer`.
-fn is_shared(place: &Place, writer: &Writer) -> bool {
-    let mut children = place.children.values();
-    place.live().any(|(id, _)| id.writer != writer.id) || children.any(|it| is_shared(it, writer))
+/// Returns `true` if another writer has stated a fact in the place since a step `left` it.
+fn is_shared(place: &Place, left: &Place, writer: &Writer) -> bool {
+    let is_foreign = |(id, _): (Id, &Fact)| id.writer != writer.id && !is_live(left, id);
+    let mut children = place.children.iter();
+    place.live().any(is_foreign)
+        || children.any(|(key, it)| is_shared(it, left.child(key.clone()), writer))
 }
 
 impl<'a> Change<'a> {
@@ -303,7 +305,8 @@ impl<'a> Change<'a> {
                     if self.old.children.contains_key(&key) {
                         change.revert(kind, &mut rest, writer);
                     }
-                    if self.is_redo || !(is_shared(item, writer) && has_content(&rest)) {
+                    if self.is_redo || !(is_shared(item, change.new, writer) && has_content(&rest))
+                    {
                         item.clear();
                     }
                 }
@@ -354,7 +357,11 @@ impl<'a> Change<'a> {
             return false;
         }
         // A record that another user has restored or edited goes only if it has nothing else.
-        let is_edited = !self.is_redo && now.children.values().any(|it| is_shared(it, writer));
+        let is_edited = !self.is_redo
+            && now
+                .children
+                .iter()
+                .any(|(key, it)| is_shared(it, self.new.child(key.clone()), writer));
         if now.creations() == 0
             || (own.is_empty() || is_edited) && rest.children.values().any(has_content)
         {
