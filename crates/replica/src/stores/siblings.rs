@@ -244,7 +244,8 @@ impl<C: Codec<Update>> Node<C> {
         let held = state.registers.get(&key).map(MvRegister::clock);
         let mut clock = held.unwrap_or_default();
         let own = self.replica(self.id);
-        let (claimed, made) = (state.claimed, state.clock.counter(own));
+        let claimed = state.claimed;
+        let made = state.clock.counter(own);
         if claimed > made {
             return Err(UpdateError::OwnFuture { claimed, made });
         }

@@ -64,7 +64,8 @@ enum Key {
 impl Command {
     /// Draws a command for the key with this number, which decides the types that meet on it.
     fn draw(key: usize, rng: &mut ChaCha8Rng) -> Self {
-        let (item, by) = (rng.random_range(0..2), rng.random_range(1..1_000));
+        let item = rng.random_range(0..2);
+        let by = rng.random_range(1..1_000);
         let all = [
             Self::IncrBy(by),
             Self::IncrBy(by),
@@ -197,7 +198,8 @@ impl Race {
             }
             let key = self.sent.fetch_add(1, Relaxed) / COMMANDS_PER_KEY;
             let command = Command::draw(key, &mut talk.rng);
-            let (node, call_time) = (talk.node, self.now());
+            let node = talk.node;
+            let call_time = self.now();
             let reply = match talk.ask::<Option<i64>>(&command.on(key)) {
                 Ok(number) => Some(number.map_or(Reply::Null, Reply::Number)),
                 Err(error) => match error.code() {

@@ -138,9 +138,10 @@ pub(super) fn is_shifted(old: &[Value], new: &[Value]) -> bool {
     let [first, .., last] = places[..] else {
         return false;
     };
-    let (old, new, differing) = (&old[first..=last], &new[first..=last], places.len());
+    let old = &old[first..=last];
+    let new = &new[first..=last];
     // The edits in place would have to be more than the insertions and removals.
-    let mut distances = (1..differing.div_ceil(2)).take(MAX_SHIFT);
+    let mut distances = (1..places.len().div_ceil(2)).take(MAX_SHIFT);
     let follows = |a: &[Value], b: &[Value], distance| b.starts_with(&a[distance..]);
     old.iter().all(Value::is_number)
         && distances.any(|it| follows(old, new, it) || follows(new, old, it))
