@@ -7,6 +7,7 @@ mod catch_up;
 mod checks;
 mod cluster;
 mod fairness;
+mod fleet;
 mod history;
 mod load;
 mod members;
