@@ -70,3 +70,15 @@ fn field_that_a_type_writes_but_does_not_read_is_accepted() {
     let message = author.message_for(2).unwrap();
     assert_eq!(through_json::<LwwMessage<_, _>>(&message).unwrap(), message);
 }
+
+#[test]
+fn new_field_is_refused_although_the_message_has_its_name_elsewhere() {
+    let mut author = LwwReplica::in_group(7, 1, [1, 2]).unwrap();
+    author.insert(0_u8, Old { title: 1 }, 0).unwrap();
+    let message = serde_json::to_string(&author.message_for(2).unwrap()).unwrap();
+    for name in ["timestamp", "value", "entries", "purged_up_to"] {
+        let newer = message.replace(r#""title":1"#, &format!(r#""title":1,"{name}":5"#));
+        let error = serde_json::from_str::<LwwMessage<u8, Old>>(&newer).expect_err(name);
+        assert!(error.to_string().contains(name), "{error}");
+    }
+}
