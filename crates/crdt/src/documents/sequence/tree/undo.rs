@@ -31,7 +31,7 @@ impl<T: Undo> Undo for Tree<T> {
         if is_untouched([old, self], dots) {
             return Inverse::default();
         }
-        let mut ids = self.touched_since(old, dots);
+        let ids = self.touched_since(old, dots);
         let mut inserted = Vec::new();
         let mut values = Vec::new();
         for &id in &ids {
@@ -47,14 +47,13 @@ impl<T: Undo> Undo for Tree<T> {
         let mut departures = self.departures(old, dots, &ids);
         // A restored node can bring back children that the step has not written.
         let restored = inserted.iter().filter(|(id, ..)| !dots.contains(*id));
-        ids.extend(restored.flat_map(|(id, ..)| self.children(Some(*id))));
+        let children = restored.flat_map(|(id, ..)| self.children(Some(*id)));
+        let mut placed = BTreeSet::from_iter(children.chain(inserted.iter().map(|(id, ..)| *id)));
         let slots = inverse_of_slots(old.slots(), self.slots(), dots);
         let was_dropped = self.is_bottom();
         let had_events = !old.is_bottom();
         Inverse::new(move |tree: &mut Edit<'_, Self>| {
             let needs_event = had_events && (was_dropped || !tree.is_bottom());
-            let doomed = removable(tree, inserted, &ids);
-
             let has_returned =
                 |node: &Departure| node.after.is_none() && tree.get(node.id).is_some();
             tree.parts().2.undo.is_used_up |= departures.iter().any(has_returned);
@@ -62,6 +61,9 @@ impl<T: Undo> Undo for Tree<T> {
                 departures.clear();
             }
             departures.retain(|it| it.is_in_effect(tree));
+            placed.extend(departures.iter().map(|it| it.id));
+            let doomed = removable(tree, inserted, &placed);
+
             if !slots.is_empty() {
                 slots.apply(&mut tree.store().first().first());
                 tree.parts().0.index.forget();
@@ -183,11 +185,11 @@ impl Departure {
 }
 
 /// Returns the `inserted` nodes that an undo [may remove](may_remove). A child that the step has
-/// not `touched` counts as another user's content, and a node that stays keeps its ancestors.
+/// not `placed` counts as another user's content, and a node that stays keeps its ancestors.
 fn removable<T: Undo>(
     edit: &mut Edit<'_, Tree<T>>,
     inserted: Vec<(Dot, CausalContext, Inverse<T>)>,
-    touched: &BTreeSet<Dot>,
+    placed: &BTreeSet<Dot>,
 ) -> Vec<Dot> {
     let (tree, _, events) = edit.parts();
     let mut ids = Vec::new();
@@ -197,7 +199,7 @@ fn removable<T: Undo>(
         if is_sparing
             && tree
                 .children(Some(id))
-                .any(|child| !touched.contains(&child))
+                .any(|child| !placed.contains(&child))
         {
             events.undo.is_used_up = true;
         } else if tree

@@ -69,6 +69,13 @@ fn undo_of_an_insertion_keeps_a_node_that_others_have_put_something_into() {
     assert_eq!(after(|t| exclaim(t, 'F')), "X P(F!)");
     assert_eq!(after(|t| push(t, 'F', "N")), "X P(F(N))");
     assert_eq!(after(|t| shift(t, 'X', 'F', 0)), "P(F(X))");
+
+    let insert_and_update: Change = |t| {
+        push(t, 'P', "F");
+        exclaim(t, 'X');
+    };
+    let into_new: Change = |t| shift(t, 'X', 'F', 0);
+    assert_eq!(undone("X P", insert_and_update, into_new, false), "P(F(X))");
 }
 
 #[test]
