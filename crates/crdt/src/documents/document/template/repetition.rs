@@ -16,7 +16,7 @@ pub(super) fn check_repetition<T: View>(
     [template, fitted]: [&Causal<T>; 2],
     state: &Causal<T>,
 ) -> Result<(), ViewError> {
-    if state.is_bottom() || state.context().intersects(template.context()) {
+    if state.is_bottom() {
         return Ok(());
     }
     let joined = state.clone().joined(fitted);
