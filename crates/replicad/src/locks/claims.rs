@@ -7,10 +7,13 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use super::message::{Kind, Message, Name, Sharing, Ticket};
-use super::{LEASE_MS, Outbox, Priority, Seat, Seats};
+use super::{LEASE_MS, Outbox, Priority, Seat, Seats, TICK_MS};
 
 /// How often a command that waits repeats its request.
 const RESEND_MS: u64 = LEASE_MS / 2;
+
+/// The age of its latest request from which a command that has the lock repeats it at each tick.
+const RENEW_MS: u64 = TICK_MS / 2;
 
 /// The claims of one node's commands, by their numbers.
 pub(super) struct Claims {
@@ -241,7 +244,8 @@ impl Pending {
             self.needed = seat.needed;
             return self.ask(now_ms, outbox);
         }
-        if self.phase == Phase::Begun && self.needed > 0 && self.sent_ms + RESEND_MS <= now_ms {
+        let is_holding = matches!(self.phase, Phase::Held | Phase::Begun);
+        if is_holding && self.needed > 0 && self.sent_ms + RENEW_MS <= now_ms {
             // Once the replicas have switched, only the lease can show that the lock was held.
             self.ask(now_ms, outbox);
         }
