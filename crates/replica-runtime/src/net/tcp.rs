@@ -318,7 +318,8 @@ impl TcpTransport {
     /// Returns `None` if the node is reachable, or if the first connection attempt has not
     /// finished.
     pub fn trouble(&self, node: NodeId) -> Option<String> {
-        self.shared.peers.get(node)?.trouble()
+        let peer = self.shared.peers.get(node)?;
+        peer.trouble(self.shared.presumed_address())
     }
 
     /// Returns how long [`stop`](Self::stop) may take: [`TransportTimeouts::stop`].

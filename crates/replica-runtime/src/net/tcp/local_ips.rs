@@ -35,6 +35,12 @@ impl LocalIps {
         }
     }
 
+    /// Returns the address of the connections with the most nodes, whoever has opened them.
+    pub(super) fn most_used(&self) -> Option<IpAddr> {
+        let most = self.0.iter().max_by_key(|(_, usage)| usage.remotes.len());
+        most.map(|(ip, _)| *ip)
+    }
+
     /// Returns the address of the default route if a node has reached it, or else the one that
     /// most nodes use.
     ///

@@ -272,10 +272,12 @@ impl Peer {
         lock(&self.link).is_reachable()
     }
 
-    pub(super) fn trouble(&self) -> Option<String> {
+    /// `own_address` is where the peer looks for this node, if the user has not chosen that.
+    pub(super) fn trouble(&self, own_address: Option<String>) -> Option<String> {
+        let at = own_address.map_or_else(String::new, |it| format!(" at {it}"));
         let link = lock(&self.link);
         let is_one_way = link.up == [true; 2] && !link.is_reachable();
-        let one_way = || "the peer has not connected to this node".to_owned();
+        let one_way = || format!("the peer has not connected to this node{at}");
         link.trouble.clone().or_else(|| is_one_way.then(one_way))
     }
 }

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::counters::Counters;
+use super::handshake::with_host;
 use super::local_ips::LocalIps;
 use super::options::TransportOptions;
 use super::peer::Peer;
@@ -18,6 +19,7 @@ use super::resolver::Resolver;
 use super::table::Peers;
 use crate::cluster::ClusterId;
 use crate::net::Handler;
+use crate::system::lock;
 
 /// The state that all tasks share.
 pub(super) struct Shared {
@@ -47,6 +49,13 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    /// Returns the address from which a node on `0.0.0.0` connects, with the port that it listens on.
+    pub(super) fn presumed_address(&self) -> Option<String> {
+        let own = self.own_address.as_ref()?;
+        let address = with_host(own, lock(&self.local_ips).most_used()?);
+        (address != *own).then_some(address)
+    }
+
     pub(super) fn node(&self) -> NodeId {
         *self.node.borrow()
     }
