@@ -149,6 +149,9 @@ impl Node<Timestamped> {
     /// Fails while the wall clock is more than a minute ahead of most peers' clocks, or shows the
     /// year 2159 or later. Only the peers that were reachable in the last 30 s count. Of two nodes,
     /// the one that is ahead fails, even if the other's clock is the wrong one.
+    ///
+    /// A node that has heard no peer yet cannot check its clock. If it then generates a timestamp
+    /// far in the future, later calls fail until the node restarts.
     pub fn timestamp(&self) -> Result<u64, Error> {
         let time = self.engine.clock.tick(self.engine.checked_unix_ms()?);
         let time = time.map_err(|_| RequestError::ClockExhausted {

@@ -1,6 +1,6 @@
 //! The state that all handles of a node share, and the execution of one protocol request.
 
-use crdt::clock::SharedHybridClock;
+use crdt::clock::{HybridClock, SharedHybridClock};
 use replica::{Command, Config, Level, NodeId, Outcome, Policy, Request, RequestError};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
@@ -48,9 +48,12 @@ impl<P: Policy> Engine<P> {
         new_id.unwrap_or(self.config.node)
     }
 
-    /// Returns the wall clock's time, unless it is far ahead of most peers' clocks.
+    /// Returns the wall clock's time, unless it or the hybrid clock is far ahead of most peers' clocks.
     pub(crate) fn checked_unix_ms(&self) -> Result<u64, Error> {
-        let (now_ms, ahead_ms) = self.service.notices.clocks.now_and_lead_ms();
+        let (now_ms, peers_ms) = self.service.notices.clocks.own_and_peers_ms();
+        // The hybrid clock may have adopted a timestamp that was ahead by the bound.
+        let hybrid_ms = HybridClock::unix_ms(self.clock.last()).saturating_sub(DRIFT_BOUND_MS);
+        let ahead_ms = now_ms.max(hybrid_ms).saturating_sub(peers_ms);
         if ahead_ms > DRIFT_BOUND_MS {
             return Err(Error::ClockAhead { ahead_ms });
         }

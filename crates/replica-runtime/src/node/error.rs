@@ -122,10 +122,10 @@ pub enum Error {
         /// The addresses, and any error of the connection.
         cause: String,
     },
-    /// The wall clock is too far ahead to [generate a timestamp](super::Node::timestamp).
+    /// The node's clock is too far ahead to [generate a timestamp](super::Node::timestamp).
     #[error(
         "this node's clock is {ahead_ms} ms ahead of most of its peers' clocks, and the limit is \
-         {} ms; correct the clock that is wrong",
+         {} ms; correct the clock that is wrong, and restart this node if the error persists",
         super::engine::DRIFT_BOUND_MS
     )]
     ClockAhead {

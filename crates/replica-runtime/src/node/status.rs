@@ -48,7 +48,7 @@ pub struct Status {
     pub is_disk_full: bool,
     /// Whether requests time out because the disk does not respond.
     pub is_disk_stalled: bool,
-    /// Whether the node rejects writes because its clock is ahead of most other nodes.
+    /// Whether the node rejects writes or timestamps because its clock is ahead of most other nodes.
     pub is_clock_ahead: bool,
     /// The other members of the current layout. In a gossip cluster, the configured peers.
     pub peers: Vec<PeerStatus>,
@@ -158,7 +158,8 @@ impl Status {
             fetched_duplicate_bytes: counters.fetched_duplicate_bytes,
             is_disk_full: host.control().is_some_and(Control::is_disk_full),
             is_disk_stalled: host.control().and_then(Control::disk_stall).is_some(),
-            is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),
+            is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead)
+                || engine.checked_unix_ms().is_err(),
             peers: host.current_peers().iter().map(peer).collect(),
             learned_peers: service.notices.standing.borrow().learned_peers.clone(),
             sync,

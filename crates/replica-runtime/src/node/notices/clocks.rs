@@ -47,11 +47,11 @@ impl PeerClocks {
         self.median_ms.store(*median_ms, Relaxed);
     }
 
-    /// Returns the wall clock's time, and how far it is ahead of most peers' clocks.
-    pub(crate) fn now_and_lead_ms(&self) -> (u64, u64) {
+    /// Returns the wall clock's time, and a time that most peers' clocks do not exceed.
+    pub(crate) fn own_and_peers_ms(&self) -> (u64, u64) {
         let now = now(self.started);
         let peers_ms = self.median_ms.load(Relaxed).saturating_add(now.elapsed_ms);
-        (now.unix_ms, now.unix_ms.saturating_sub(peers_ms))
+        (now.unix_ms, peers_ms)
     }
 }
 
@@ -66,12 +66,12 @@ mod tests {
         for peers in 1..=6 {
             for behind in 0..=peers {
                 let clocks = PeerClocks::new();
-                assert_eq!(clocks.now_and_lead_ms().1, 0);
+                let is_ahead = || clocks.own_and_peers_ms().1 < unix_ms() - DAY_MS / 2;
+                assert!(!is_ahead(), "no peer has been heard");
                 for peer in 1..=peers {
                     let lag_ms = if peer <= behind { DAY_MS } else { 0 };
                     clocks.record(NodeId(peer), unix_ms() - lag_ms);
                 }
-                let is_ahead = || clocks.now_and_lead_ms().1 > DAY_MS / 2;
                 assert_eq!(is_ahead(), 2 * behind > peers, "{behind} of {peers}");
 
                 clocks.expire(Duration::ZERO);
