@@ -1,8 +1,8 @@
 //! One gossip node without a number, for `tests/faults`: `member-node LISTEN SEED`.
 //!
-//! The program writes each line of its standard input as a key, and shuts down when the input ends.
-//! It prints `joined`, `left` or `failed` with a member's address, `has` with each key that it gets,
-//! and `synced` once.
+//! The program writes each line `KEY=VALUE` of its standard input, and shuts down when the input
+//! ends. It prints `joined`, `left` or `failed` with a member's address, `has` with each key that it
+//! gets, `synced` once, and `error` before it ends with one.
 
 use replica_runtime::stores::Gossip;
 use replica_runtime::{Bytes, MemberEvent, Node};
@@ -15,12 +15,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .init();
-    let (keys, input) = mpsc::unbounded_channel();
+    let (sender, input) = mpsc::unbounded_channel();
     std::thread::spawn(move || {
         let mut lines = std::io::stdin().lines().map_while(Result::ok);
-        lines.try_for_each(|line| keys.send(line))
+        lines.try_for_each(|line| sender.send(line))
     });
-    tokio::runtime::Runtime::new()?.block_on(serve(input))
+    let result = tokio::runtime::Runtime::new()?.block_on(serve(input));
+    result.inspect_err(|error| print("error", &error.to_string()))
 }
 
 async fn serve(mut input: mpsc::UnboundedReceiver<String>) -> Result<(), Box<dyn Error>> {
@@ -38,10 +39,11 @@ async fn serve(mut input: mpsc::UnboundedReceiver<String>) -> Result<(), Box<dyn
     let mut printed = BTreeSet::new();
     loop {
         tokio::select! {
-            key = input.recv() => match key {
-                Some(key) => node.put(key, "value").await?,
-                None => break,
-            },
+            line = input.recv() => {
+                let Some(line) = line else { break };
+                let (key, value) = line.split_once('=').ok_or("a line KEY=VALUE")?;
+                node.put(key, value.to_owned()).await?;
+            }
             Some(event) = members.recv() => print_event(event),
             Some(_) = changes.recv() => print_keys(&node, &mut printed).await?,
             result = &mut synced, if !has_synced => {
@@ -52,8 +54,7 @@ async fn serve(mut input: mpsc::UnboundedReceiver<String>) -> Result<(), Box<dyn
             }
         }
     }
-    let _may_be_the_last = node.shutdown().await;
-    Ok(())
+    Ok(node.shutdown().await?)
 }
 
 fn print_event(event: MemberEvent) {

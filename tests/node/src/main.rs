@@ -9,6 +9,7 @@ mod store;
 
 use replica_runtime::replica::Token;
 use replica_runtime::{Builder, Call, Error, Level, Node, Session, stores};
+use std::any::Any;
 use std::io::Write as _;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::runtime::Runtime;
@@ -68,6 +69,11 @@ async fn execute<S: KeyValue>(node: &Node<S>, id: Id, command: Command) -> Resul
     match command {
         Command::Request(request) => return run(node, id, request).await,
         Command::CountKeys => return Ok(Reply::Keys(node.status().keys)),
+        Command::Timestamp => {
+            let node = (node as &dyn Any).downcast_ref::<Node<stores::Timestamped>>();
+            let timestamp = node.expect("the timestamped store").timestamp();
+            return timestamp.map(Reply::Timestamp);
+        }
         Command::Dump => return dump(node).await.map(Reply::Contents),
         Command::AwaitReady => node.ready().await?,
         Command::DelayCommits { ms } => disk::COMMIT_MS.store(ms, Relaxed),

@@ -45,6 +45,8 @@ pub(crate) enum Command {
     /// Replies once the node serves requests.
     AwaitReady,
     CountKeys,
+    /// Generates a timestamp. Only the timestamped store can.
+    Timestamp,
     /// Reads the node's own copy of every key.
     Dump,
     /// Sets the duration of each commit, including a commit that has begun.
@@ -90,5 +92,6 @@ pub(crate) enum Reply {
         may_take_effect: bool,
     },
     Keys(usize),
+    Timestamp(u64),
     Contents(Contents),
 }

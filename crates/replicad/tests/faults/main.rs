@@ -70,11 +70,16 @@ use stores::{
     crowd_is_not_refused_and_hides_no_confirmed_write,
     distant_node_refills_at_the_rate_of_its_link, empty_node_catches_up_under_writes,
     gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
+    host_with_a_bridge_publishes_the_address_that_remote_nodes_reach,
+    node_behind_a_firewall_learns_why_it_cannot_sync,
     overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
-    slow_node_fails_no_request_through_the_others, slow_writer_of_a_busy_key_completes_its_writes,
+    seed_behind_nat_is_reached_where_it_has_replied, slow_node_fails_no_request_through_the_others,
+    slow_writer_of_a_busy_key_completes_its_writes,
     small_requests_succeed_soon_after_the_links_narrow,
     small_writes_succeed_beside_an_overload_with_larger_ones, stores,
-    upgrade_of_stores_loses_nothing,
+    upgrade_of_stores_loses_nothing, writes_survive_a_shutdown_behind_a_slow_link,
+    writes_survive_the_shutdown_of_all_but_a_few_nodes,
+    wrong_clock_stops_timestamps_that_would_hide_later_writes,
 };
 use system_tests::scenario::config;
 use system_tests::scenarios as data;
@@ -137,10 +142,20 @@ const LONG: &[(&str, fn())] = tests![
     small_writes_succeed_beside_an_overload_with_larger_ones,
     upgrade_of_stores_loses_nothing,
     gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
+    writes_survive_a_shutdown_behind_a_slow_link,
+    writes_survive_the_shutdown_of_all_but_a_few_nodes,
+    host_with_a_bridge_publishes_the_address_that_remote_nodes_reach,
+    node_behind_a_firewall_learns_why_it_cannot_sync,
+    seed_behind_nat_is_reached_where_it_has_replied,
+    wrong_clock_stops_timestamps_that_would_hide_later_writes,
 ];
 
 /// These tests set the clocks of nodes.
-const NEED_FAKETIME: [&str; 2] = ["clocks", "c3_the_last_writer_wins_whatever_the_clocks_say"];
+const NEED_FAKETIME: [&str; 3] = [
+    "clocks",
+    "c3_the_last_writer_wins_whatever_the_clocks_say",
+    "wrong_clock_stops_timestamps_that_would_hide_later_writes",
+];
 
 fn main() {
     let trial = |&(name, test): &(&'static str, fn())| {

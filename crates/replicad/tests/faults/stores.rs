@@ -3,9 +3,11 @@
 //! Each node is the program in `tests/node`, in a network namespace of its own. The test sends it
 //! requests through a pipe and records them all in one history, which the [`model`] judges.
 
+mod addresses;
 mod catch_up;
 mod checks;
 mod cluster;
+mod departures;
 mod fairness;
 mod fleet;
 mod history;
@@ -20,6 +22,7 @@ mod progress;
 mod random;
 mod shape;
 mod slowness;
+mod timestamps;
 mod upgrade;
 
 use std::fmt::Debug;
@@ -29,8 +32,17 @@ use std::thread;
 use crate::world::lock;
 use messages::Store;
 
+pub(crate) use addresses::{
+    host_with_a_bridge_publishes_the_address_that_remote_nodes_reach,
+    node_behind_a_firewall_learns_why_it_cannot_sync,
+    seed_behind_nat_is_reached_where_it_has_replied,
+};
 pub(crate) use catch_up::{
     distant_node_refills_at_the_rate_of_its_link, empty_node_catches_up_under_writes,
+};
+pub(crate) use departures::{
+    writes_survive_a_shutdown_behind_a_slow_link,
+    writes_survive_the_shutdown_of_all_but_a_few_nodes,
 };
 pub(crate) use fairness::{
     crowd_is_not_refused_and_hides_no_confirmed_write,
@@ -44,6 +56,7 @@ pub(crate) use progress::{
     slow_node_fails_no_request_through_the_others,
 };
 pub(crate) use random::stores;
+pub(crate) use timestamps::wrong_clock_stops_timestamps_that_would_hide_later_writes;
 pub(crate) use upgrade::upgrade_of_stores_loses_nothing;
 
 /// How many clusters run at once.

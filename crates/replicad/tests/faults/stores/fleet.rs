@@ -23,11 +23,12 @@ pub(super) struct Instance {
 /// What a process has printed.
 #[derive(Default)]
 pub(super) struct View {
-    members: BTreeSet<String>,
+    pub(super) members: BTreeSet<String>,
     failed: BTreeSet<String>,
     pub(super) keys: BTreeSet<String>,
     /// The keys that it had when it had synced.
     pub(super) synced: Option<BTreeSet<String>>,
+    pub(super) error: Option<String>,
 }
 
 pub(super) struct Fleet {
@@ -50,11 +51,16 @@ impl Fleet {
     }
 
     pub(super) fn start(&mut self, machine: u32, seed: &str) {
+        self.start_on("0.0.0.0", machine, seed);
+    }
+
+    /// Starts a process that listens on `host`.
+    pub(super) fn start_on(&mut self, host: &str, machine: u32, seed: &str) {
         self.next_port += 1;
         let mut command = Command::new("nsenter");
         command.arg(self.network.entrance(machine));
         command.arg(current_program().with_file_name("member-node"));
-        command.args([&format!("0.0.0.0:{}", self.next_port), seed]);
+        command.args([&format!("{host}:{}", self.next_port), seed]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let child = command.stderr(Stdio::null()).spawn();
         let mut child = child.expect("the node program starts");
@@ -87,16 +93,28 @@ impl Fleet {
         copy.address.clone()
     }
 
-    pub(super) fn shut_down(&mut self, machine: u32) {
-        let mut copy = self.copies.remove(&machine).expect("the node runs");
-        // Waiting closes the input.
-        assert!(copy.child.wait().expect("a process").success());
+    /// Shuts the processes of `machines` down at once, each after its writes have completed.
+    pub(super) fn shut_down(&mut self, machines: impl IntoIterator<Item = u32>) {
+        let close_input = |machine| {
+            let mut copy = self.copies.remove(&machine).expect("the node runs");
+            copy.child.stdin = None;
+            copy
+        };
+        for mut copy in Vec::from_iter(machines.into_iter().map(close_input)) {
+            let status = copy.child.wait().expect("a process");
+            assert!(status.success(), "{:?}", lock(&copy.view).error);
+        }
     }
 
     pub(super) fn write(&mut self, machine: u32) {
+        self.write_value(machine, "value");
+    }
+
+    pub(super) fn write_value(&mut self, machine: u32, value: &str) {
         let key = format!("key {}", self.keys.len());
         let copy = self.copies.get_mut(&machine).expect("the node runs");
-        writeln!(copy.child.stdin.as_mut().expect("a pipe"), "{key}").expect("the node reads");
+        let input = copy.child.stdin.as_mut().expect("a pipe");
+        writeln!(input, "{key}={value}").expect("the node reads");
         self.keys.insert(key);
     }
 
@@ -113,6 +131,12 @@ impl Fleet {
             views.all(|view| view.members == all && view.keys == self.keys)
         });
         report(&format!("{what}: {taken:.1?}"));
+    }
+
+    /// Waits until the nodes on `machines` have every key.
+    pub(super) fn await_keys(&self, machines: &[u32], seconds: u64) {
+        let has_all = |machine| lock(&self.copies[machine].view).keys == self.keys;
+        wait("the keys", seconds, || machines.iter().all(has_all));
     }
 
     /// Returns who has reported whom as failed since the previous call.
@@ -136,6 +160,7 @@ impl View {
                 self.failed.insert(subject.into());
             }
             "has" => drop(self.keys.insert(subject.into())),
+            "error" => self.error = Some(subject.into()),
             "synced" => self.synced = Some(self.keys.clone()),
             // A kill can cut the last line short.
             _ => {}

@@ -29,7 +29,7 @@ pub(crate) fn gossip_cluster_forms_heals_and_outlasts_all_its_nodes() {
         fleet.signal(machine, "CONT");
     }
     sleep(Duration::from_secs(12));
-    fleet.shut_down(1);
+    fleet.shut_down([1]);
     fleet.await_agreement("the seed's shutdown", 3);
     assert_eq!(fleet.take_failures(), BTreeSet::new());
 
@@ -101,8 +101,7 @@ impl Fleet {
             let survivor = machines.iter().find(|it| !group.contains(it));
             let survivor = *survivor.expect("another node");
             self.write(survivor);
-            let has_all = || lock(&self.copies[&survivor].view).keys == self.keys;
-            wait("a write", 10, has_all);
+            self.await_keys(&[survivor], 10);
             let seed = self.copies[&survivor].address.clone();
             let mut older = self.keys.clone();
             older.remove(&format!("key {}", self.keys.len() - 1));
@@ -110,7 +109,7 @@ impl Fleet {
             for &machine in group {
                 match machine % 2 {
                     0 => drop(self.kill(machine)),
-                    _ => self.shut_down(machine),
+                    _ => self.shut_down([machine]),
                 }
                 self.start(machine, &seed);
             }
@@ -124,12 +123,7 @@ impl Fleet {
                         .is_some_and(|it| it.is_superset(&older))
                 );
             }
-            let is_spread = || {
-                self.copies
-                    .values()
-                    .all(|it| lock(&it.view).keys == self.keys)
-            };
-            wait("spreading", 10, is_spread);
+            self.await_keys(&machines, 10);
         }
         self.await_agreement("the last replacement", 15);
     }

@@ -130,7 +130,14 @@ impl Network {
         }
     }
 
-    fn iptables(&self, node: u32, rule: &str) {
+    /// Gives a node a further address, to which the others have no route.
+    pub(super) fn add_local_address(&self, node: u32, address: &str) {
+        let name = self.name(node);
+        run(&format!("ip -n {name} link set lo up"));
+        run(&format!("ip -n {name} addr add {address}/32 dev lo"));
+    }
+
+    pub(super) fn iptables(&self, node: u32, rule: &str) {
         run(&format!(
             "nsenter {} iptables -w {rule}",
             self.entrance(node)
