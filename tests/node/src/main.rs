@@ -70,8 +70,9 @@ async fn execute<S: KeyValue>(node: &Node<S>, id: Id, command: Command) -> Resul
         Command::Request(request) => return run(node, id, request).await,
         Command::CountKeys => return Ok(Reply::Keys(node.status().keys)),
         Command::Timestamp => {
-            let node = (node as &dyn Any).downcast_ref::<Node<stores::Timestamped>>();
-            let timestamp = node.expect("the timestamped store").timestamp();
+            let timestamped = (node as &dyn Any).downcast_ref::<Node<stores::Timestamped>>();
+            let timestamp = timestamped.expect("the timestamped store").timestamp();
+            assert!(timestamp.is_ok() || node.status().is_clock_ahead);
             return timestamp.map(Reply::Timestamp);
         }
         Command::Dump => return dump(node).await.map(Reply::Contents),

@@ -356,3 +356,35 @@ fn without_faults_no_command_fails_and_no_lock_remains() {
         );
     }
 }
+
+#[test]
+fn write_after_a_slow_read_keeps_its_lock_through_a_stall_and_a_switch_of_replicas() {
+    for read_ms in [TICK_MS, LEASE_MS, 4 * LEASE_MS] {
+        let now_ms = Arc::default();
+        let known: [Arc<Knowledge>; 3] = Default::default();
+        let nodes = [0, 1, 2].map(|at| start(NodeId(at as u32 + 1), &now_ms, &known[at]));
+        let exchange = || {
+            for from in nodes.iter().chain(&nodes) {
+                for (to, batch) in from.take_batches() {
+                    nodes[to.0 as usize - 1].receive(from.node(), batch);
+                }
+            }
+        };
+        let mut context = Context::from_waker(Waker::noop());
+        let claim = nodes[0].claim(KEYS[0], nodes[0].next_priority(), |_| Sharing::Alone);
+        let mut claim = claim.expect("all replicas seem reachable");
+        exchange();
+        assert!(matches!(claim.poll(&context), Poll::Ready(Ok(_))));
+        for _ in 0..read_ms / TICK_MS {
+            now_ms.fetch_add(TICK_MS, Relaxed);
+            nodes.iter().for_each(Locks::tick);
+            exchange();
+        }
+        assert!(Claim::begin(std::slice::from_ref(&claim)));
+
+        known.iter().for_each(|it| it.epoch.store(1, Relaxed));
+        now_ms.fetch_add(300, Relaxed);
+        let end = std::pin::pin!(claim.end()).poll(&mut context);
+        assert_eq!(end, Poll::Ready(true), "after a read of {read_ms} ms");
+    }
+}
