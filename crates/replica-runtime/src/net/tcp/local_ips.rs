@@ -35,7 +35,7 @@ impl LocalIps {
         }
     }
 
-    /// Returns the address of the connections with the most nodes, whoever has opened them.
+    /// Returns the local address that is connected to the most remote addresses.
     pub(super) fn most_used(&self) -> Option<IpAddr> {
         let most = self.0.iter().max_by_key(|(_, usage)| usage.remotes.len());
         most.map(|(ip, _)| *ip)

@@ -142,7 +142,8 @@ impl Fleet {
     /// Returns who has reported whom as failed since the previous call.
     pub(super) fn take_failures(&self) -> BTreeSet<(u32, String)> {
         let of_copy = |(machine, copy): (&u32, &Instance)| {
-            let (machine, failed) = (*machine, std::mem::take(&mut lock(&copy.view).failed));
+            let machine = *machine;
+            let failed = std::mem::take(&mut lock(&copy.view).failed);
             failed.into_iter().map(move |address| (machine, address))
         };
         self.copies.iter().flat_map(of_copy).collect()
