@@ -15,6 +15,7 @@
 pub mod catalogue;
 mod check;
 mod copy;
+mod forgetting;
 #[cfg(feature = "built-in-types")]
 mod fuzz;
 mod kind;
@@ -27,6 +28,7 @@ pub mod subjects;
 mod world;
 
 pub use copy::copy_of;
+pub use forgetting::forgetting;
 #[cfg(feature = "built-in-types")]
 pub use fuzz::{application, causal_decoded, causal_script, envelope, join_decoded};
 #[cfg(feature = "built-in-types")]

@@ -3,6 +3,7 @@
 mod answers;
 mod changes;
 mod checks;
+mod forgetting;
 mod listings;
 mod parts;
 
@@ -108,6 +109,8 @@ pub struct MapReplica<K, C> {
     log: EventLog<K>,
     tombstones: BTreeSet<(Timestamp, K)>,
     closed: Arc<Closed>,
+    /// `None` unless last-writer-wins entries may be [forgotten](Self::forget).
+    lowered: Option<forgetting::Lowered<K>>,
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
@@ -120,6 +123,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             log: EventLog::default(),
             tombstones: BTreeSet::new(),
             closed: Arc::default(),
+            lowered: None,
         }
     }
 

@@ -3,6 +3,7 @@
 mod carts;
 mod catalogue;
 mod corpus;
+mod forgetting;
 mod histories;
 mod law_kit;
 mod laws;

@@ -95,6 +95,16 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Written { dot, listing }
     }
 
+    /// Replaces the cell of `key` with `cell`, which must have no new dot, as one event.
+    pub(super) fn replace(&mut self, key: K, cell: C) -> Written<K, C> {
+        let counter = self.minted.checked_add(1);
+        let dot = Dot::new(self.id, counter.expect("the event counter overflowed u64"));
+        let replace = |held: &mut C| Before::of(&core::mem::replace(held, cell.clone()));
+        let before = self.map.change(&key, replace);
+        let listing = self.tell(key, &before, cell, dot..=dot);
+        Written { dot, listing }
+    }
+
     /// Changes the cell of `key` through an [`Edit`], which can generate any number of dots, and
     /// returns the delta.
     ///
@@ -303,6 +313,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         mut see: impl FnMut(Seen<'_, K, C>),
     ) -> Result<Joined<K>, IdentityReused> {
         self.check_identity(listing)?;
+        if C::PROVES_ITSELF {
+            self.note_lowered(listing);
+        }
         let tombstones = &mut self.tombstones;
         let joined = self.map.join_and_see(listing, |seen| {
             let now = seen.cell.tombstone();

@@ -9,6 +9,7 @@ use crate::causal::{CausalContext, Cell, Dot, Knows as _};
 use crate::store::knowledge::Known;
 use crate::store::listing::{Claim, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;
+use crate::store::map_replica::forgetting::only_live;
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Returns a delta with the current state of `key`, for read repair and write-back.
@@ -58,13 +59,18 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         claim: impl FnOnce(Known<'_>) -> CausalContext,
     ) -> Listing<K, C> {
         let covered: SmallVec<[Dot; 1]> = covered.into_iter().collect();
-        let claim = if C::PROVES_ITSELF && !cell.is_bottom() {
+        let claim = if self.proves_itself(&cell, &covered) {
             Claim::Itself
         } else {
             self.claim(claim(self.knowledge().of_key(&key)), &cell, &covered)
         };
         let listing = KeyListing::new(key, cell, claim, covered);
         Listing::Key(listing.expect("a listing of a valid map is valid"))
+    }
+
+    /// Returns whether a delta with `cell` that covers these events needs no causal context.
+    pub(super) fn proves_itself(&self, cell: &C, covered: &[Dot]) -> bool {
+        C::PROVES_ITSELF && !cell.is_bottom() && (!self.forgets() || only_live(cell, covered))
     }
 
     /// Returns the causal context to send with `cell`. If any writer is closed, this adds the live

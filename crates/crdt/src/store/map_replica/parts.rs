@@ -7,6 +7,7 @@
 use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
+use smallvec::SmallVec;
 
 use super::answers::{Budget, Delta, Truncated};
 use crate::causal::{CausalContext, Cell, Dot, DotRange};
@@ -34,6 +35,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// If the cells need a causal context, a partial reply adds all events that the peer lacks to
     /// `index`. Keep that for the next part, and use it for no other map. Such a reply also covers
     /// up to 16 later events of each key, beyond the budget.
+    ///
+    /// If this replica [forgets](Self::forgets), the deltas leave out the events that both replicas
+    /// have. The peer [completes](Self::completed) them with this replica's base context.
+    ///
     /// Only for the crate `replica`. Any release may remove it.
     ///
     /// # Errors
@@ -47,28 +52,34 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         budget: Budget,
         weigh: impl Fn(&K, &C) -> usize,
     ) -> Result<Delta<K, C>, Truncated> {
-        if C::PROVES_ITSELF && queued.is_empty() {
+        let needs_no_context = C::PROVES_ITSELF && !self.forgets();
+        if needs_no_context && queued.is_empty() {
             return self.delta_since(remote, budget, weigh);
-        } else if C::PROVES_ITSELF {
+        } else if needs_no_context {
             return self.delta_since(&remote.with_events(queued), budget, weigh);
         }
         let missing = self.missing_from(remote);
         let named = self.name_events(&missing.difference(queued), budget, &weigh)?;
         let nothing = CausalContext::default();
         let is_whole = named.is_all && queued.is_empty();
-        let traced = (!named.by_key.is_empty())
+        let is_plain = |(held, dots): &(Option<&C>, SmallVec<[Dot; 1]>)| {
+            held.is_some_and(|cell| self.proves_itself(cell, dots))
+        };
+        let traced = (!named.by_key.values().all(is_plain))
             .then(|| self.trace(remote, if is_whole { &nothing } else { &missing }, index))
             .flatten();
         let mut listings = Vec::new();
-        for (key, (held, mut dots)) in named.by_key {
+        for (key, entry) in named.by_key {
+            let traced = traced.as_ref().filter(|_| !is_plain(&entry));
+            let (held, mut dots) = entry;
             let cell = held.cloned().unwrap_or_default();
-            let others = traced.as_ref().and_then(|it| it.others_of(key, &dots));
+            let others = traced.and_then(|it| it.others_of(key, &dots));
             // The key's later events join the peer's base now, or they would stay with this key.
             let is_later = |dot: &Dot| missing.contains(*dot) && self.log.key(*dot) == Some(key);
             dots.extend(others.iter().flatten().copied().filter(is_later));
             dots.sort_unstable();
             listings.push(self.list(key.clone(), cell, dots.clone(), |known| {
-                let (Some(traced), Some(others)) = (&traced, others) else {
+                let (Some(traced), Some(others)) = (traced, others) else {
                     return self.events_of(known);
                 };
                 let live = held.into_iter().flat_map(|cell| cell.dot_ranges());
@@ -94,6 +105,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         index.add(&self.log, missing, self.map.entries.hasher());
         if !missing.difference(index.indexed()).is_empty() {
             return None;
+        }
+        if self.forgets() {
+            return Some(Traced {
+                events: missing.clone(),
+                common: CausalContext::default(),
+                index,
+            });
         }
         let shared = self.knowledge().base().intersection(remote.base());
         let beyond_gaps = self
