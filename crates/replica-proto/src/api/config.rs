@@ -160,7 +160,16 @@ pub struct Config {
     pub chunk_bytes: usize,
     /// The maximum number of writes in the log that anti-entropy uses to update peers. A peer that
     /// lacks a write no longer in the log needs a full state transfer.
+    ///
+    /// A gossip node also trims its log once that has more than twice as many writes as there are keys.
     pub max_log_events: usize,
+    /// How long a gossip node keeps a tombstone or an expired value, in milliseconds. The default is
+    /// an hour.
+    ///
+    /// No write that a delete has replaced returns after that time. But a concurrent write with a lower
+    /// timestamp takes effect if it arrives only then.
+    #[doc(alias = "gc_grace_seconds")]
+    pub tombstone_grace_ms: u64,
     /// The maximum number of key ranges that have an *exception*: causal context in addition to the
     /// context that all keys share.
     ///
@@ -178,8 +187,9 @@ pub struct Config {
 
 /// Settings for gossip replication, which is intended for large clusters.
 ///
-/// Gossip mode omits the parts of the protocol that need to hear from all replicas. Tombstones are
-/// therefore never removed, and the log of writes is trimmed only by size.
+/// Gossip mode omits the parts of the protocol that need to hear from all replicas. Tombstones
+/// and expired values are therefore removed after [`Config::tombstone_grace_ms`]. With
+/// [`ClockKind::Caller`], tombstones stay.
 ///
 /// If [`Config::nodes`] is [`MAX_NODES`], a node may have any ID but 0.
 /// [`node_of`](crate::api::node_of) does not apply to the IDs above that number.
@@ -312,6 +322,7 @@ impl Config {
             chunk_keys: 8_192,
             chunk_bytes: 1 << 20,
             max_log_events: 1 << 20,
+            tombstone_grace_ms: 3_600_000,
             max_exceptions: 4_096,
             max_exception_bytes: 4 << 20,
         }
@@ -408,9 +419,10 @@ impl Config {
         if let Some((name, _)) = intervals.into_iter().find(|(_, ms)| *ms == 0) {
             return Err(ConfigError::Zero(name));
         }
-        let mut all = intervals
-            .into_iter()
-            .chain([("audit_interval_ms", self.audit_interval_ms)]);
+        let mut all = intervals.into_iter().chain([
+            ("audit_interval_ms", self.audit_interval_ms),
+            ("tombstone_grace_ms", self.tombstone_grace_ms),
+        ]);
         match all.find(|(_, ms)| *ms > MAX_INTERVAL_MS) {
             Some((name, _)) => Err(ConfigError::TooLong(name)),
             None => Ok(()),

@@ -510,6 +510,15 @@ impl<P: Policy> Node<P> {
         }
     }
 
+    /// Tells a gossip node how many members sweep deleted keys before it does. By default it counts
+    /// its peers with lower IDs, so that several nodes may sweep a key if they are not all linked.
+    #[doc(hidden)]
+    pub fn set_sweep_rank(&mut self, rank: u32) {
+        for partition in self.partitions.values_mut() {
+            partition.set_sweep_rank(rank);
+        }
+    }
+
     /// Lets every recovering partition finish recovery from fewer replicas than normal, at the risk
     /// of losing acknowledged writes.
     ///

@@ -38,6 +38,7 @@
 //! | [`AntiEntropy`] | periodic exchanges and audits |
 //! | [`Lifecycle`] | recovery, and whether the node serves |
 //! | [`TombstoneGc`] | the writers' low watermarks |
+//! | [`Forgetting`] | under gossip, when deleted and expired keys are swept |
 //! | [`Switch`] | the messages that wait for a new epoch, and a leaver's handover |
 //!
 //! The first four are in the [`Context`], which the others borrow for each call. Those never
@@ -55,6 +56,7 @@ mod explain;
 mod fences;
 pub(super) mod fetch;
 mod flow;
+mod forgetting;
 mod gc;
 mod inspect;
 mod lifecycle;
@@ -69,6 +71,7 @@ mod starting;
 mod switch;
 
 use bytes::Bytes;
+use crdt::causal::CausalContext;
 use std::collections::BTreeSet;
 
 use crate::api::{
@@ -84,6 +87,7 @@ use context::Context;
 use coordinator::Coordinator;
 pub use explain::{Explanation, TombstoneReport};
 use fetch::{Fetcher, Timeout};
+use forgetting::Forgetting;
 use gc::TombstoneGc;
 use lifecycle::Lifecycle;
 pub use report::{Counters, State, Status};
@@ -121,6 +125,7 @@ pub struct Partition<P: Policy = Lww> {
     anti_entropy: AntiEntropy,
     lifecycle: Lifecycle,
     gc: TombstoneGc,
+    forgetting: Forgetting,
     // `P::Cell` would add a bound to the derived `Debug`.
     switch: Switch<<P as Policy>::Cell>,
     /// Whether the state was read from a format that is older than layouts.
@@ -169,7 +174,11 @@ impl<P: Policy> Partition<P> {
             return None;
         }
         let tick_ms = self.anti_entropy.next_tick_ms();
-        let others = [self.request_deadline(), self.cx.fetcher.due_ms()];
+        let others = [
+            self.request_deadline(),
+            self.cx.fetcher.due_ms(),
+            self.forgetting.due_ms,
+        ];
         Some(others.into_iter().flatten().fold(tick_ms, u64::min))
     }
 
@@ -348,6 +357,7 @@ impl<P: Policy> Partition<P> {
             return;
         }
         self.dispatch(from, envelope);
+        self.cx.local.repeat_removals(&CausalContext::default());
         self.check_reconciled();
     }
 
@@ -370,6 +380,8 @@ impl<P: Policy> Partition<P> {
         }
         if self.anti_entropy.take_tick(&self.cx.config, now) {
             self.tick();
+        } else if now.has_reached(self.forgetting.due_ms) {
+            self.forgetting.sweep(&mut self.cx, true);
         }
         self.check_reconciled();
     }
@@ -412,6 +424,10 @@ impl<P: Policy> Partition<P> {
         if self.cx.is_gossip() && (node != self.cx.config.node || node.0 > crate::api::MAX_NODES) {
             self.cx.members.peers.set_peer(node, is_peer);
         }
+    }
+
+    pub(crate) const fn set_sweep_rank(&mut self, rank: u32) {
+        self.forgetting.rank = Some(rank);
     }
 
     /// Lets a recovering node finish recovery from fewer replicas than normal, at the risk of

@@ -6,6 +6,7 @@ mod collections;
 mod flow;
 mod forwarding;
 mod gossip_churn;
+mod gossip_forgetting;
 mod growing;
 mod histories;
 mod history_cost;

@@ -392,6 +392,20 @@ pub enum RequestError {
         /// The start of the panic's message.
         message: String,
     },
+    /// A gossip node's clock is behind those of most of its peers by more than the drift bound, so the
+    /// deadline of a write could have passed already. Nothing was changed.
+    #[error(
+        "{node} has rejected the write: its clock is {behind_ms} ms behind most other nodes, and the \
+         drift bound is {bound_ms} ms; correct its clock or use another node"
+    )]
+    ClockBehind {
+        /// The node whose clock is behind.
+        node: NodeId,
+        /// How far the node's clock is behind, in milliseconds.
+        behind_ms: u64,
+        /// The drift bound, in milliseconds.
+        bound_ms: u64,
+    },
 }
 
 impl RequestError {

@@ -19,6 +19,7 @@ use crdt::store::Cut;
 use std::collections::BTreeMap;
 
 use super::catch_up::Tails;
+use super::clock_skew;
 use super::context::Context;
 use crate::api::{Config, NodeId, Policy, node_of};
 use crate::protocol::Now;
@@ -91,6 +92,7 @@ impl AntiEntropy {
         if cx.is_gossip() {
             let digest = cx.local.digest();
             let mut peers = cx.broadcast_targets();
+            clock_skew::ask_gossip_peers(cx, &peers);
             if cx.fetcher.is_behind() {
                 // Every peer's digest differs, and one exchange spreads this node's own writes.
                 peers.truncate(1);
@@ -131,7 +133,8 @@ impl AntiEntropy {
     ///
     /// That is so after two truncated replies in a row from one peer, because all other peers were
     /// asked in between. A node outside the rotation is not asked again, so one reply suffices.
-    /// One also suffices to resume a transfer that has lost its source.
+    /// One also suffices to resume a transfer that has lost its source, and for a gossip node with few
+    /// keys, to which a transfer repeats little.
     pub(super) fn note_extent<P: Policy>(
         &mut self,
         cx: &Context<P>,
@@ -146,7 +149,9 @@ impl AntiEntropy {
             self.truncations.remove(&from);
             return false;
         }
-        if !cx.peers().contains(from) || cx.fetcher.has_transfer() {
+        let has_few =
+            cx.is_gossip() && cx.local.replica().map().entry_count() < cx.config.chunk_keys / 8;
+        if !cx.peers().contains(from) || cx.fetcher.has_transfer() || has_few {
             return true;
         }
         let count = self.truncations.entry(from).or_default();
@@ -166,6 +171,7 @@ impl AntiEntropy {
 pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest: u128) {
     if digest == cx.local.digest() {
         cx.fetcher.note_caught_up();
+        cx.members.peers.note_lag(from, 0);
         return cx.abandon_lost_request();
     }
     cx.counters.probes_differed += 1;

@@ -48,7 +48,7 @@ pub(super) mod missing;
 mod tails;
 
 use bytes::Bytes;
-use crdt::causal::{DotStore as _, Knows as _};
+use crdt::causal::{CausalContext, DotStore as _, Knows as _};
 use crdt::store::{Closed, Cut, Knowledge, Listing};
 use std::sync::Arc;
 
@@ -113,6 +113,10 @@ impl<P: Policy> Partition<P> {
         let cx = &mut self.cx;
         let may_ask = self.lifecycle.is_ready() && (want_entries || cx.is_gossip()) && !is_learner;
         if may_ask && !cx.local.knowledge().includes(remote) {
+            if cx.is_gossip() {
+                let lag = cx.local.replica().lacking(remote.base()).event_count();
+                cx.members.peers.note_lag(from, lag);
+            }
             cx.request_entries_of(from, remote);
         }
     }
@@ -126,7 +130,9 @@ impl<P: Policy> Partition<P> {
         if !self.cx.is_addressee(answer) {
             return;
         }
+        let gossip_ms = self.cx.is_gossip().then_some(self.cx.now.elapsed_ms);
         if let Some(clock) = self.cx.clock_of(from) {
+            gossip_ms.inspect(|now_ms| clock.forget_old_request(*now_ms));
             clock.note_reply(answer.unix_ms.max(answer.wall_clock_ms));
         }
         if !self.check_history(origin, answer) {
@@ -137,7 +143,7 @@ impl<P: Policy> Partition<P> {
             return;
         }
 
-        let received = self.join_fetched(&answer.listings);
+        let received = self.join_fetched(&answer.listings, answer.knowledge.base());
         if !self.cx.is_addressee(answer) {
             return;
         }
@@ -223,7 +229,7 @@ impl<P: Policy> Partition<P> {
     ) {
         self.merge_closed(closed);
         self.cx.counters.transfer_chunks += listings.len() as u64;
-        let received = self.join_fetched(listings);
+        let received = self.join_fetched(listings, &CausalContext::default());
 
         let is_last = next.is_none();
         if self.cx.note_chunk(from, (&cut, next), ends, received) {
@@ -241,8 +247,13 @@ impl<P: Policy> Partition<P> {
         self.fetch_next();
     }
 
-    /// Joins the deltas of a reply, and measures how much of them was new.
-    fn join_fetched(&mut self, listings: &[StoreListing<P::Cell>]) -> Received {
+    /// Joins the deltas of a reply, and measures how much of them was new. `sender` is the base context
+    /// in the reply, if it has one.
+    fn join_fetched(
+        &mut self,
+        listings: &[StoreListing<P::Cell>],
+        sender: &CausalContext,
+    ) -> Received {
         let mut received = Received::default();
         self.cx.local.defer_tidying(true);
         for listing in listings {
@@ -254,13 +265,15 @@ impl<P: Policy> Partition<P> {
                     received.add(weight::<P>(key, cell), is_new);
                 }
             }
-            let has_grown = self.join(listing);
+            let completed = self.replica().completed(listing, sender);
+            let has_grown = self.join(completed.as_ref().unwrap_or(listing));
             received.has_grown |= has_grown;
             if let Listing::Key(entry) = listing {
                 received.add(weight::<P>(entry.key(), entry.cell()), has_grown);
             }
         }
         self.cx.local.defer_tidying(false);
+        self.cx.local.repeat_removals(sender);
         received
     }
 

@@ -3,8 +3,8 @@
 //! A timestamp far in the future wins over every write of the nodes that have not seen it, until
 //! that time comes. So each node compares its clock with the clocks in its peers' anti-entropy
 //! replies. It rejects writes while it leads a majority of the replicas by more than the drift
-//! bound. A node with a wrong clock therefore stops only itself. Gossip nodes cannot count the
-//! replicas, so they never stop.
+//! bound. A node with a wrong clock therefore stops only itself. A gossip node cannot count the
+//! replicas, and counts the peers whose clocks it has read instead.
 
 use bytes::Bytes;
 
@@ -13,6 +13,11 @@ use crate::api::{ClockKind, NodeId, Policy, RequestError};
 
 /// The drift bound for deadlines in a store whose clock has none.
 const DEADLINE_DRIFT_MS: u64 = 60_000;
+
+/// The number of its peers' clocks that a gossip node asks for, and the sync intervals between two
+/// requests to one peer.
+const GOSSIP_READINGS: usize = 8;
+const ASK_AGAIN_INTERVALS: u64 = 4;
 
 /// An estimate of a peer's clock.
 ///
@@ -43,6 +48,12 @@ impl PeerClock {
         }
     }
 
+    /// Forgets a request whose reply would be too late to tell the time, for example after a pause.
+    pub(super) fn forget_old_request(&mut self, now_ms: u64) {
+        self.requested_ms
+            .take_if(|ms| now_ms > *ms + DEADLINE_DRIFT_MS / 2);
+    }
+
     fn unix_ms(&self, now_ms: u64) -> Option<u64> {
         self.start_ms.map(|start| start.saturating_add(now_ms))
     }
@@ -62,7 +73,65 @@ pub(super) fn nodes_ahead<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, u64)> {
 /// Rejects a write whose timestamp or deadline a majority of the replicas would find too far ahead.
 pub(super) fn check<P: Policy>(cx: &Context<P>) -> Result<(), RequestError> {
     let clock = own_clock_and_bound(cx).filter(|_| P::BY_TIME || P::EXPIRES);
-    clock.map_or(Ok(()), |clock| check_lead(cx, clock))
+    clock.map_or(Ok(()), |clock| check_lead(cx, clock))?;
+    own_lag_ms(cx).map_or(Ok(()), |behind_ms| {
+        Err(RequestError::ClockBehind {
+            node: cx.config.node,
+            behind_ms,
+            bound_ms: wall_clock_bound_ms(cx),
+        })
+    })
+}
+
+/// Returns how far a gossip node with deadlines is behind most nodes, if that is beyond the drift bound.
+pub(super) fn own_lag_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
+    if !P::EXPIRES || !cx.is_gossip() {
+        return None;
+    }
+    least_of_majority(cx, wall_clock_bound_ms(cx), |theirs| {
+        theirs.saturating_sub(cx.now.unix_ms)
+    })
+}
+
+/// Returns the latest time that the wall clocks of most nodes have reached, including this node's.
+/// Returns `None` without any reading of a peer's clock.
+pub(super) fn agreed_unix_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
+    let mut times: Vec<u64> = peer_clocks(cx).map(|(_, unix_ms)| unix_ms).collect();
+    times.first()?;
+    times.push(cx.now.unix_ms);
+    times.sort_unstable();
+    Some(times[(times.len() - 1) / 2].min(cx.now.unix_ms))
+}
+
+/// Returns how far each peer's clock is ahead of this node's wall clock, in milliseconds.
+pub(super) fn offsets<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, i64)> {
+    let offset = |theirs: u64| theirs.wrapping_sub(cx.now.unix_ms).cast_signed();
+    peer_clocks(cx)
+        .map(|(node, theirs)| (node, offset(theirs)))
+        .collect()
+}
+
+/// Asks those of a gossip node's `peers` for the time whose clocks are unknown or disagree with its own.
+/// Nodes with equal data would otherwise exchange no reply.
+pub(super) fn ask_gossip_peers<P: Policy>(cx: &mut Context<P>, peers: &[NodeId]) {
+    if !cx.reads_clocks() {
+        return;
+    }
+    let now = cx.now;
+    let bound_ms = wall_clock_bound_ms(cx);
+    let has_few = peer_clocks(cx).nth(GOSSIP_READINGS - 1).is_none();
+    let next_ms = now.elapsed_ms + ASK_AGAIN_INTERVALS * cx.config.sync_interval_ms;
+    for &node in peers {
+        let is_doubtful = |theirs: u64| theirs.abs_diff(now.unix_ms) > bound_ms;
+        if cx.peers().is_reachable(node)
+            && let Some(clock) = cx.members.peers.clock_mut(node)
+            && clock.next_refresh_ms <= now.elapsed_ms
+            && clock.unix_ms(now.elapsed_ms).map_or(has_few, is_doubtful)
+        {
+            clock.next_refresh_ms = next_ms;
+            cx.request_knowledge(node);
+        }
+    }
 }
 
 /// Rejects a request that takes the value of `key` for expired, if this node's wall clock is too
@@ -78,8 +147,11 @@ pub(super) fn check_deadline<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<
 
 /// Fails if this node's wall clock is too far ahead to decide which values have expired.
 pub(super) fn check_wall_clock<P: Policy>(cx: &Context<P>) -> Result<(), RequestError> {
-    let bound_ms = own_clock_and_bound(cx).map_or(DEADLINE_DRIFT_MS, |(_, bound_ms)| bound_ms);
-    check_lead(cx, (cx.now.unix_ms, bound_ms))
+    check_lead(cx, (cx.now.unix_ms, wall_clock_bound_ms(cx)))
+}
+
+fn wall_clock_bound_ms<P: Policy>(cx: &Context<P>) -> u64 {
+    own_clock_and_bound(cx).map_or(DEADLINE_DRIFT_MS, |(_, bound_ms)| bound_ms)
 }
 
 /// Returns whether the value of `key`, or a part of it, has expired at the time `unix_ms`.
@@ -103,6 +175,10 @@ fn check_lead<P: Policy>(cx: &Context<P>, (own, bound_ms): (u64, u64)) -> Result
 /// Each peer is queried at most once per drift bound or retransmission interval, whichever is
 /// shorter.
 pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
+    // A gossip node asks at each tick.
+    if cx.is_gossip() {
+        return;
+    }
     let now_ms = cx.now.elapsed_ms;
     let next_ms = now_ms.saturating_add(cx.config.resend_ms.min(bound_ms));
     for node in cx.peers().all() {
@@ -123,16 +199,26 @@ pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
 /// Returns this node's smallest lead over the peers that it leads by more than the drift bound, if
 /// those peers are a majority of the replicas.
 fn own_lead_ms<P: Policy>(cx: &Context<P>, own: u64, bound_ms: u64) -> Option<u64> {
-    if cx.is_gossip() {
-        return None;
-    }
+    least_of_majority(cx, bound_ms, |theirs| own.saturating_sub(theirs))
+}
+
+/// Returns the least `distance` from a peer's clock above `bound_ms`, if most replicas are that far.
+fn least_of_majority<P: Policy>(
+    cx: &Context<P>,
+    bound_ms: u64,
+    distance: impl Fn(u64) -> u64,
+) -> Option<u64> {
     let (count, least) = peer_clocks(cx)
-        .map(|(_, theirs)| own.saturating_sub(theirs))
-        .filter(|lead| *lead > bound_ms)
-        .fold((0, u64::MAX), |(count, least), lead| {
-            (count + 1, least.min(lead))
+        .map(|(_, theirs)| distance(theirs))
+        .filter(|ms| *ms > bound_ms)
+        .fold((0, u64::MAX), |(count, least), ms| {
+            (count + 1, least.min(ms))
         });
-    (2 * count > cx.config.replication_factor).then_some(least)
+    let replicas = || match cx.config.gossip {
+        Some(_) => peer_clocks(cx).count() + 1,
+        None => cx.config.replication_factor as usize,
+    };
+    (count > 0 && 2 * count > replicas()).then_some(least)
 }
 
 fn peer_clocks<P: Policy>(cx: &Context<P>) -> impl Iterator<Item = (NodeId, u64)> {

@@ -56,7 +56,7 @@ impl<P: Policy> Context<P> {
         Self {
             now,
             counters: Counters::default(),
-            local: LocalState::new(&config, random),
+            local: LocalState::new(&config, random, now),
             members: Membership::new(&config),
             fences: Fences::default(),
             fetcher: Fetcher::default(),
@@ -121,13 +121,16 @@ impl<P: Policy> Context<P> {
         self.config.read_quorum = quorums.read + own;
     }
 
-    /// Returns the estimate of a peer's wall clock. Of the gossip nodes, only those with hybrid
-    /// clocks have a use for one.
+    /// Returns whether this node compares its clock with those of its peers. A gossip node has a use for
+    /// that only with a hybrid clock or with deadlines.
+    pub(super) const fn reads_clocks(&self) -> bool {
+        !self.is_gossip() || P::EXPIRES || matches!(self.config.clock, ClockKind::Hybrid { .. })
+    }
+
+    /// Returns the estimate of a peer's wall clock.
     pub(super) fn clock_of(&mut self, node: NodeId) -> Option<&mut PeerClock> {
-        if self.is_gossip() && !matches!(self.config.clock, ClockKind::Hybrid { .. }) {
-            return None;
-        }
-        self.members.peers.clock_mut(node)
+        self.reads_clocks()
+            .then(|| self.members.peers.clock_mut(node))?
     }
 
     /// Advances the local clock to a peer's, unless the peer is ahead by more than the drift bound.

@@ -234,10 +234,13 @@ impl<P: Policy> Partition<P> {
         }
         let cx = &mut self.cx;
         self.anti_entropy.tick(cx);
+        if cx.is_gossip() {
+            return self.forgetting.tick(cx);
+        }
         self.coordinator.sweep(cx);
         (cx.fences).forget_outcomes(cx.now.elapsed_ms, cx.config.request_timeout_ms);
         // A leaver may still bring events of any previous incarnation.
-        if cx.is_gossip() || cx.members.former().is_some() {
+        if cx.members.former().is_some() {
             return;
         }
         if cx.members.retire_previous_incarnations() {

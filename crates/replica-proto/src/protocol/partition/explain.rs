@@ -68,8 +68,9 @@ pub struct TombstoneReport {
     /// Whether the node is recovering or its storage has failed. A node purges tombstones only
     /// while it serves requests.
     pub is_not_serving: bool,
-    /// Whether the store never purges tombstones. This is true for the gossip store.
-    pub is_kept_for_good: bool,
+    /// Whether the store uses gossip. It then removes the tombstone after a grace period, unless callers
+    /// supply the timestamps.
+    pub is_gossip: bool,
 }
 
 impl TombstoneReport {
@@ -81,7 +82,7 @@ impl TombstoneReport {
             && self.own_clock.is_none()
             && !self.no_horizon
             && !self.is_not_serving
-            && !self.is_kept_for_good
+            && !self.is_gossip
     }
 }
 
@@ -125,8 +126,8 @@ impl<C> fmt::Display for Explanation<C> {
 impl fmt::Display for TombstoneReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "tombstone of {}:", self.time)?;
-        if self.is_kept_for_good {
-            return writeln!(f, "  kept for good: nobody knows all members");
+        if self.is_gossip {
+            return writeln!(f, "  kept for the grace period: nobody knows all members");
         }
         for (replica, reason) in &self.held_back_by {
             let node = node_of(*replica);

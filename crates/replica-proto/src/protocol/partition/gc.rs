@@ -59,7 +59,7 @@ impl TombstoneGc {
             own_clock: (clock < time && !no_horizon).then_some(clock),
             no_horizon,
             is_not_serving: !is_serving,
-            is_kept_for_good: cx.is_gossip(),
+            is_gossip: cx.is_gossip(),
         }
     }
 

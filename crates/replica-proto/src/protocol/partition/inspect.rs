@@ -90,6 +90,23 @@ impl<P: Policy> Partition<P> {
         clock_skew::nodes_ahead(&self.cx)
     }
 
+    /// Returns how far the clock of a gossip node is behind most of its peers' clocks, in milliseconds,
+    /// if it rejects writes for that reason.
+    pub fn clock_behind_ms(&self) -> Option<u64> {
+        clock_skew::own_lag_ms(&self.cx)
+    }
+
+    /// Returns the number of deleted and expired keys that a gossip node still stores, and will remove
+    /// after their grace period. Takes time linear in the number of expired keys.
+    pub fn unswept_count(&self) -> usize {
+        let deadlines = self.cx.local.deadlines();
+        let expired = self
+            .cx
+            .is_gossip()
+            .then(|| deadlines.expired(self.cx.now.unix_ms).count());
+        deadlines.deleted_count() + expired.unwrap_or(0)
+    }
+
     /// Serves a read at level `One` from local state, without modifying the partition.
     ///
     /// `floor` holds the session's causal dependencies. Returns `None` if this node has not
@@ -205,7 +222,13 @@ impl<P: Policy> Partition<P> {
             entries: replica.map().entry_count(),
             tombstones: replica.tombstone_count(),
             log_events: replica.log().len(),
-            lacks: cx.peers().bases().map(lacks).collect(),
+            lacks: cx
+                .peers()
+                .bases()
+                .map(lacks)
+                .chain(cx.peers().lags())
+                .collect(),
+            clock_offsets: clock_skew::offsets(cx),
             disagreeing: self.anti_entropy.audits.disagreeing(&cx.members),
             pending: self.coordinator.pending(),
             recovery: self.lifecycle.recovery().map(|r| r.progress(cx)),

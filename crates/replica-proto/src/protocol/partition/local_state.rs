@@ -55,17 +55,18 @@ pub(super) struct LocalState<P: Policy> {
 }
 
 impl<P: Policy> LocalState<P> {
-    pub(super) fn new(config: &Config, hash_seed: u64) -> Self {
+    pub(super) fn new(config: &Config, hash_seed: u64, now: Now) -> Self {
+        let is_gossip = config.gossip.is_some();
         Self {
-            replica: with_byte_keys(MapReplica::new(NO_ID), hash_seed),
+            replica: set_up(MapReplica::new(NO_ID), hash_seed, is_gossip),
             clock: Clock::new(config),
             journal: Journal::new(config.durable, hash_seed),
             changed: None,
             digest: None,
-            deadlines: Deadlines::default(),
+            deadlines: Deadlines::new(config, now),
             histories: BTreeMap::new(),
             with_steps: BTreeSet::new(),
-            is_gossip: config.gossip.is_some(),
+            is_gossip,
             is_packing: packing::packs::<P>(config),
             is_encoded: config.durable,
         }
@@ -149,6 +150,7 @@ impl<P: Policy> LocalState<P> {
         counters: &mut Counters,
         mut visit: impl FnMut(&P::Cell),
     ) -> bool {
+        self.deadlines.now = now;
         let exceptions = self.knowledge().exception_count();
         let step = self.step_of(listing);
         let mut untracked = Vec::new();
@@ -303,9 +305,9 @@ impl<P: Policy> LocalState<P> {
         let logged = self.replica.log().iter().map(|(dot, _)| dot).collect();
         self.journal.note_trimmed(logged);
         let closed = Arc::clone(self.replica.closed());
-        self.replica = with_byte_keys(MapReplica::new(NO_ID), hash_seed);
+        self.replica = set_up(MapReplica::new(NO_ID), hash_seed, self.is_gossip);
         self.replica.note_closed(&closed);
-        self.deadlines = Deadlines::default();
+        self.deadlines.clear();
         self.histories.clear();
         self.note_knowledge_changed();
     }
@@ -318,7 +320,7 @@ impl<P: Policy> LocalState<P> {
         time: Timestamp,
         hash_seed: u64,
     ) {
-        self.replica = with_byte_keys(replica, hash_seed);
+        self.replica = set_up(replica, hash_seed, self.is_gossip);
         self.replica.note_closed(closed);
         self.clock.resume(time);
         self.digest = None;
@@ -377,6 +379,14 @@ impl<P: Policy> LocalState<P> {
         self.changed = is_watched.then(BTreeSet::new);
     }
 
+    /// Reports the keys as changed that have expired after the time `after_ms`.
+    pub(super) fn notify_expired(&mut self, after_ms: u64, now: Now) {
+        self.deadlines.now = now;
+        if let Some(changed) = &mut self.changed {
+            changed.extend(self.deadlines.expired_since(after_ms, now.unix_ms).cloned());
+        }
+    }
+
     pub(super) fn take_changed(&mut self) -> BTreeSet<Bytes> {
         self.changed
             .as_mut()
@@ -402,11 +412,16 @@ fn notify(changed: &mut Option<BTreeSet<Bytes>>, key: &Bytes) {
     }
 }
 
-/// Sets up the indexes of `replica` for byte-string keys that untrusted clients choose.
-fn with_byte_keys<C: crdt::causal::Cell>(
+/// Sets up the indexes of `replica` for byte-string keys that untrusted clients choose, and lets a
+/// gossip node forget keys.
+fn set_up<C: crdt::causal::Cell>(
     mut replica: MapReplica<Bytes, C>,
     hash_seed: u64,
+    is_gossip: bool,
 ) -> MapReplica<Bytes, C> {
+    if is_gossip {
+        replica.allow_forgetting();
+    }
     replica.set_hash_seed(hash_seed);
     replica.order_by_bytes(|key| key);
     replica

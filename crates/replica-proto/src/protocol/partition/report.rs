@@ -195,6 +195,9 @@ pub struct Status {
     /// this node lacks.
     #[doc(alias = "replication lag")]
     pub lacks: Vec<(NodeId, u64)>,
+    /// For each peer that has reported its clock, how far that is ahead of this node's wall clock, in
+    /// milliseconds.
+    pub clock_offsets: Vec<(NodeId, i64)>,
     /// The peers that had the same causal context as this node but different data in the latest
     /// checksum comparison.
     ///

@@ -132,6 +132,7 @@ impl<P: Policy> Partition<P> {
             anti_entropy: AntiEntropy::new(&config, now),
             lifecycle: Lifecycle::new(),
             gc: TombstoneGc::default(),
+            forgetting: super::Forgetting::default(),
             switch: Switch::default(),
             predates_layouts: false,
             cx: Context::new(config, random, now),

@@ -92,7 +92,7 @@ fn report(change: impl FnOnce(&mut TombstoneReport)) -> TombstoneReport {
         own_clock: None,
         no_horizon: false,
         is_not_serving: false,
-        is_kept_for_good: false,
+        is_gossip: false,
     };
     change(&mut report);
     report
@@ -110,7 +110,7 @@ fn tombstone_is_free_only_if_nothing_holds_it_back() {
         report(|r| r.own_clock = Some(crdt::Timestamp(4))),
         report(|r| r.no_horizon = true),
         report(|r| r.is_not_serving = true),
-        report(|r| r.is_kept_for_good = true),
+        report(|r| r.is_gossip = true),
     ];
     let words = [
         "by node 2",

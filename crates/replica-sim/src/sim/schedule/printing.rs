@@ -36,6 +36,7 @@ fn config_lines(config: &Config) -> Vec<String> {
         chunk_keys,
         chunk_bytes,
         max_log_events,
+        tombstone_grace_ms,
         max_exceptions,
         max_exception_bytes,
     } = config;
@@ -54,6 +55,7 @@ fn config_lines(config: &Config) -> Vec<String> {
     numbers!(max_key_bytes, max_value_bytes, max_token_lead, max_pending);
     numbers!(max_cell_bytes, max_kept_answers, chunk_keys, chunk_bytes);
     numbers!(max_log_events, max_exceptions, max_exception_bytes, durable);
+    numbers!(tombstone_grace_ms);
     if *clock != ClockKind::Lamport {
         lines.push(format!("node.clock = ClockKind::{clock:?};"));
     }

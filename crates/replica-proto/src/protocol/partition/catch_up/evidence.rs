@@ -3,6 +3,9 @@
 //! Recoveries, the purging of tombstones and layout changes all wait for such proofs. A
 //! [complete](Extent::Complete) reply proves that its receiver has everything that the source had.
 
+use bytes::Bytes;
+use crdt::causal::{CausalContext, DotStore as _};
+use crdt::store::{Claim, Knowledge, Listing, MapReplica};
 use std::sync::Arc;
 
 use crate::api::Policy;
@@ -37,9 +40,8 @@ impl<P: Policy> Partition<P> {
             life,
             reconciled: is_ready,
             returning: self.lifecycle.has_data_without_serving(),
-            // A gossip peer has no use for the causal context.
             knowledge: if cx.is_gossip() {
-                Arc::default()
+                Arc::new(gossip_context::<P>(cx.local.replica(), &listings))
             } else {
                 Arc::new(cx.local.knowledge().clone())
             },
@@ -97,7 +99,9 @@ impl<P: Policy> Partition<P> {
         if answer.extent == Extent::Complete && !answer.returning && !cx.is_gossip() {
             cx.members.peers.note_complete(from, sender, origin.view);
         }
-        if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
+        if answer.extent == Extent::Complete && cx.is_gossip() {
+            cx.members.peers.note_lag(from, 0);
+        } else if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
             let copied = Copied {
                 base: answer.knowledge.base().clone(),
                 unix_ms: answer.wall_clock_ms.min(cx.now.unix_ms),
@@ -125,4 +129,25 @@ impl<P: Policy> Partition<P> {
             }
         }
     }
+}
+
+/// Returns the causal context with which a gossip peer completes the `listings`. It is empty unless a
+/// last-writer-wins delta has a context.
+fn gossip_context<P: Policy>(
+    replica: &MapReplica<Bytes, P::Cell>,
+    listings: &[StoreListing<P::Cell>],
+) -> Knowledge<Bytes> {
+    let entries = listings.iter().filter_map(|listing| match listing {
+        Listing::Key(entry) if replica.forgets() && *entry.claim() != Claim::Itself => Some(entry),
+        _ => None,
+    });
+    let mut entries = entries.peekable();
+    if entries.peek().is_none() {
+        return Knowledge::default();
+    }
+    // The peer would take a value that the reply leaves out for removed.
+    let empty = entries.filter(|entry| entry.cell().is_bottom());
+    let held = empty.filter_map(|entry| replica.map().get(entry.key()));
+    let left_out: CausalContext = held.flat_map(|cell| cell.dot_ranges()).collect();
+    Knowledge::default().with_events(&replica.knowledge().base().difference(&left_out))
 }

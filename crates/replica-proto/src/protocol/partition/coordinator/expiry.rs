@@ -1,7 +1,8 @@
 //! Removing expired values and the remains of deleted ones, with events that replicate like writes.
 //!
 //! One replica of each partition does this work. The others take over if it falls behind. Two
-//! replicas that remove the same value do no harm.
+//! replicas that remove the same value do no harm. Gossip nodes [forget](crate::protocol::partition::forgetting)
+//! instead.
 
 use bytes::Bytes;
 use crdt::causal::DotStore as _;
@@ -38,11 +39,7 @@ impl Sweep {
     /// A value expires only once this node has every write that a quorum acknowledged before the
     /// deadline. One of those writes may have extended the deadline.
     fn expire<P: Policy>(cx: &mut Context<P>, writes: &Writes<P>, rank: u64) -> bool {
-        let peers = if cx.is_gossip() {
-            0
-        } else {
-            cx.config.owners_that_meet_writes() - 1
-        };
+        let peers = cx.config.owners_that_meet_writes() - 1;
         let caught_up_ms = cx.peers().copied_until_ms(peers).min(cx.now.unix_ms);
         // The first interval lets writes at level `One` arrive.
         let delay_ms = cx.config.sync_interval_ms * (1 + rank * TAKEOVER_INTERVALS);
@@ -62,7 +59,7 @@ impl Sweep {
     fn forget<P: Policy>(&mut self, cx: &mut Context<P>) -> bool {
         let remains = cx.local.deadlines().remains(self.cursor.take());
         let mut keys: Vec<Bytes> = remains.take(BATCH_KEYS).cloned().collect();
-        if keys.is_empty() || cx.is_gossip() {
+        if keys.is_empty() {
             return false;
         }
         self.cursor = keys.get(BATCH_KEYS - 1).cloned();

@@ -20,11 +20,17 @@ impl<P: Policy> Writes<P> {
 
 /// Sends a write that needs no acknowledgement.
 pub(super) fn broadcast<P: Policy>(cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
-    if update.requires.is_some() {
+    if update.requires.is_some() && !cx.is_gossip() {
         return send_to_all(cx, dot, update, &[]);
     }
+    cx.counters.deltas_sent += u64::from(update.requires.is_some());
     for peer in cx.broadcast_targets() {
-        if !cx.is_paused(peer) {
+        if cx.is_paused(peer) {
+            continue;
+        }
+        if update.requires.is_some() {
+            send(cx, peer, dot, update, Vec::new());
+        } else {
             let listing = Arc::clone(&update.listing);
             cx.send(peer, Message::Repair { listing });
         }

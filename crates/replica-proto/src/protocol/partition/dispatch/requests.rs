@@ -148,7 +148,7 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Handles a delta like a write if this node has the events that it requires. Otherwise a
-    /// serving node reports what it has.
+    /// serving node reports what it has. A gossip node replies to neither, and fetches what it lacks.
     fn handle_delta(
         &mut self,
         from: NodeId,
@@ -161,7 +161,13 @@ impl<P: Policy> Partition<P> {
         let Listing::Key(delta) = listing else {
             return;
         };
-        if cx.local.knowledge().of_key(delta.key()).includes(requires) {
+        let fits = cx.local.knowledge().of_key(delta.key()).includes(requires);
+        if cx.is_gossip() {
+            cx.counters.deltas_refused += u64::from(!fits);
+            if fits {
+                self.join(listing);
+            }
+        } else if fits {
             self.handle_write(from, dot, listing, operations);
         } else if self.lifecycle.is_ready() {
             cx.counters.deltas_refused += 1;

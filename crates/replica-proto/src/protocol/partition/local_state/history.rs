@@ -236,6 +236,18 @@ impl<C: Cell> History<C> {
         }
     }
 
+    /// Lets the local write `dot`, which was the latest step, stand for the current version.
+    ///
+    /// A replica that has seen the write has seen all earlier events of the key. The next delta then
+    /// need not name the value's past writers, of which a gossip cluster has ever more.
+    pub(super) fn name_version(&mut self, dot: Dot) {
+        let current = self
+            .steps
+            .back_mut()
+            .map_or(&mut self.start, |(_, after)| after);
+        *current = Version::new(CausalContext::default()).after(&[dot]);
+    }
+
     pub(super) const fn set_weight(&mut self, weight: usize) {
         self.measured_bytes = weight;
         self.added_bytes = 0;

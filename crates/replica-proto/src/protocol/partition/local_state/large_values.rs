@@ -30,7 +30,7 @@ impl<C> Update<C> {
 impl<P: Policy> LocalState<P> {
     /// Returns whether `key` has a history. Starts one if the value is large.
     pub(crate) fn track(&mut self, key: &Bytes) -> bool {
-        if P::BY_TIME || P::Cell::PROVES_ITSELF || self.is_gossip {
+        if P::BY_TIME || P::Cell::PROVES_ITSELF {
             return false;
         }
         if self.histories.contains_key(key) {
@@ -85,7 +85,7 @@ impl<P: Policy> LocalState<P> {
     }
 
     /// Drops the changes that every replica has.
-    pub(super) fn trim_histories(&mut self, known_to_all: &CausalContext) {
+    pub(crate) fn trim_histories(&mut self, known_to_all: &CausalContext) {
         self.with_steps.retain(|key| {
             self.histories.get_mut(key).is_some_and(|history| {
                 history.trim(known_to_all);

@@ -77,6 +77,7 @@ impl<P: Policy> LocalState<P> {
     ) -> Result<Applied<P::Cell>, RequestError> {
         let key = request.key;
         let needs_event = request.needs_event;
+        self.deadlines.now = now;
         // The horizon may have risen since the request arrived.
         self.check_timestamp(P::timestamp_of(request.write))?;
         let mut applied = if self.track(key) {
@@ -196,10 +197,32 @@ impl<P: Policy> LocalState<P> {
             && let Some(step) = Step::of_write::<P>(listing, first)
         {
             self.record_step(key, step);
+            if self.is_gossip
+                && let Some(history) = self.histories.get_mut(key)
+            {
+                history.name_version(written.dot);
+            }
         }
         self.note_written(key, &written.listing, is_modified);
         let listing = Arc::new(written.listing);
         Ok(Some((written.dot, Update { listing, requires })))
+    }
+
+    /// Removes a last-writer-wins entry of a gossip node, with an event that leaves no tombstone.
+    pub(crate) fn forget(&mut self, key: &Bytes) {
+        let written = self.replica.forget(key.clone());
+        self.journal.note_key(key);
+        self.note_written(key, &written.listing, false);
+    }
+
+    /// Issues the removals that the joins of one message have made necessary. `sender` is the base
+    /// context that came with that message, if any.
+    pub(crate) fn repeat_removals(&mut self, sender: &CausalContext) {
+        for written in self.replica.repeat_removals(sender) {
+            if let Listing::Key(listing) = &written.listing {
+                self.note_written(listing.key(), &written.listing, false);
+            }
+        }
     }
 
     /// Makes sure that the next change to a large value can be undone.
@@ -275,7 +298,7 @@ impl<P: Policy> LocalState<P> {
     fn note_written(&mut self, key: &Bytes, listing: &Listing<Bytes, P::Cell>, is_modified: bool) {
         self.digest = None;
         self.pack(key);
-        if P::EXPIRES {
+        if self.deadlines.is_used::<P>() {
             let cell = match listing {
                 Listing::Key(whole) if P::Cell::PROVES_ITSELF && !whole.cell().is_bottom() => {
                     Some(whole.cell())

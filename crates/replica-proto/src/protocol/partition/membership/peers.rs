@@ -27,6 +27,8 @@ struct Peer {
     is_reachable: bool,
     /// Whether the peer is connected but does not reply.
     is_suspected: bool,
+    /// Under gossip, the events in the peer's latest request that this node lacked and has not fetched.
+    lag: u32,
     /// Allocated with the first report. A gossip node has a thousand peers and needs few reports.
     reports: Option<Box<Reports>>,
     clock: Option<Box<PeerClock>>,
@@ -213,6 +215,18 @@ impl Peers {
 
     pub(crate) fn clock_mut(&mut self, node: NodeId) -> Option<&mut PeerClock> {
         Some(self.peers.get_mut(&node)?.clock.get_or_insert_default())
+    }
+
+    pub(crate) fn note_lag(&mut self, node: NodeId, events: u64) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.lag = u32::try_from(events).unwrap_or(u32::MAX);
+        }
+    }
+
+    /// Returns the gossip peers that have reported events which this node lacks, with their numbers.
+    pub(crate) fn lags(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let ahead = self.peers.iter().filter(|(_, peer)| peer.lag > 0);
+        ahead.map(|(node, peer)| (*node, peer.lag.into()))
     }
 
     pub(crate) fn note_base(&mut self, node: NodeId, id: ReplicaId, base: &CausalContext) {

@@ -1,0 +1,203 @@
+//! What a gossip node forgets: deleted keys, expired values, and old events of its log.
+//!
+//! A *sweep* removes a key with an event once its grace period has ended. The causal context keeps the
+//! key's writes removed, however long another node is away. Sweeps are not urgent, so they travel only
+//! by anti-entropy. `docs/internals/design/forgetting.md` gives the reasons.
+
+use bytes::Bytes;
+use crdt::causal::{CausalContext, DotStore as _};
+
+use super::clock_skew;
+use super::context::Context;
+use crate::api::identity::position_of;
+use crate::api::{Execution, Policy};
+
+/// The number of keys that one call sweeps, so that requests do not wait for long.
+const BATCH_KEYS: usize = 256;
+
+/// The pause between batches while more keys are due.
+const BATCH_PAUSE_MS: u64 = 20;
+
+/// The sync intervals for which a node leaves due keys to each member before it.
+const TAKEOVER_INTERVALS: u64 = 20;
+
+/// The sync intervals for which the peers must agree on a time. A node's first few links may all lead
+/// to nodes with one wrong clock.
+const AGREEMENT_INTERVALS: u64 = 10;
+
+/// The sync intervals for which an event stays in the log in any case.
+const LOGGED_INTERVALS: u64 = 60;
+
+/// The log may have this many events, and twice as many as there are keys. A full state transfer then
+/// costs no more than the trimmed events would.
+const SPARE_EVENTS: usize = 4_096;
+
+#[derive(Debug, Default)]
+pub(super) struct Forgetting {
+    /// When the next batch starts, if that is before the next sync interval.
+    pub(super) due_ms: Option<u64>,
+    /// The number of members that sweep before this node, if the driver knows all members.
+    pub(super) rank: Option<u32>,
+    first_tick_ms: Option<u64>,
+    /// The wall-clock time up to which expired keys have been reported.
+    reported_ms: u64,
+    /// The agreed wall-clock time at which `Now::elapsed_ms` was zero, by the latest two comparisons.
+    starts_ms: [Option<u64>; 2],
+    next_comparison_ms: u64,
+    /// The base context at an earlier time, and when its events may leave the log.
+    older: CausalContext,
+    next_trim_ms: u64,
+}
+
+impl Forgetting {
+    /// Runs the work of one sync interval.
+    pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
+        let now = cx.now;
+        self.first_tick_ms.get_or_insert(now.elapsed_ms);
+        cx.local
+            .notify_expired(std::mem::replace(&mut self.reported_ms, now.unix_ms), now);
+        let is_comparing = P::EXPIRES && now.elapsed_ms >= self.next_comparison_ms;
+        if is_comparing {
+            self.next_comparison_ms =
+                now.elapsed_ms + AGREEMENT_INTERVALS * cx.config.sync_interval_ms;
+            let agreed = clock_skew::agreed_unix_ms(cx).map(|ms| ms.saturating_sub(now.elapsed_ms));
+            // The last node of a cluster keeps the time on which the others have agreed.
+            self.starts_ms = [self.starts_ms[1], agreed.or(self.starts_ms[1])];
+        }
+        self.trim_log(cx);
+        self.sweep(cx, is_comparing);
+    }
+
+    /// Sweeps one batch of keys. `may_search` allows a pass over the expired keys of other nodes.
+    pub(super) fn sweep<P: Policy>(&mut self, cx: &mut Context<P>, may_search: bool) {
+        self.due_ms = None;
+        let deadlines = cx.local.deadlines();
+        let is_idle = deadlines.deleted(cx.now.elapsed_ms).next().is_none()
+            && deadlines.expired(cx.now.unix_ms).next().is_none();
+        // A node that is catching up may be about to receive the sweeps.
+        if is_idle || (cx.fetcher.is_behind() && cx.peers().reachable().next().is_some()) {
+            return;
+        }
+        let delay_ms = self.rank(cx) * TAKEOVER_INTERVALS * cx.config.sync_interval_ms;
+        let until_ms = self.expired_until_ms(cx, delay_ms, may_search);
+        let keys = due_keys(cx, delay_ms, until_ms);
+        let execution = Execution::new(cx.local.clock().last(), until_ms.map_or(0, |(ms, _)| ms));
+        for key in &keys {
+            remove(cx, key, &execution);
+        }
+        if keys.len() == BATCH_KEYS {
+            self.due_ms = Some(cx.now.elapsed_ms + BATCH_PAUSE_MS);
+        }
+    }
+
+    fn rank<P: Policy>(&self, cx: &Context<P>) -> u64 {
+        let before = || {
+            cx.peers()
+                .reachable()
+                .take_while(|it| *it < cx.config.node)
+                .count() as u64
+        };
+        self.rank.map_or_else(before, u64::from)
+    }
+
+    /// Returns the latest deadline that is due, and whose entries this node may sweep by it.
+    fn expired_until_ms<P: Policy>(
+        &self,
+        cx: &Context<P>,
+        delay_ms: u64,
+        may_search: bool,
+    ) -> Option<(u64, Writers)> {
+        let grace_ms = cx.config.tombstone_grace_ms;
+        let (unix_ms, writers) = match self.starts_ms {
+            [Some(earlier), Some(later)] => (
+                earlier.min(later).saturating_add(cx.now.elapsed_ms),
+                Writers::All,
+            ),
+            [_, None] if may_search && cx.now.elapsed_ms >= self.first_tick_ms? + grace_ms => {
+                (cx.now.unix_ms, Writers::Own)
+            }
+            _ => return None,
+        };
+        Some((
+            unix_ms
+                .min(cx.now.unix_ms)
+                .checked_sub(grace_ms + delay_ms)?,
+            writers,
+        ))
+    }
+
+    fn trim_log<P: Policy>(&mut self, cx: &mut Context<P>) {
+        if cx.now.elapsed_ms < self.next_trim_ms {
+            return;
+        }
+        self.next_trim_ms = cx.now.elapsed_ms + LOGGED_INTERVALS * cx.config.sync_interval_ms;
+        let older = std::mem::replace(&mut self.older, cx.local.knowledge().base().clone());
+        let replica = cx.local.replica();
+        if replica.log().len() > 2 * replica.map().entry_count() + SPARE_EVENTS {
+            cx.local.trim_log(&older);
+        } else {
+            cx.local.trim_histories(&older);
+        }
+    }
+}
+
+/// The writers whose expired entries a node sweeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Writers {
+    All,
+    /// No peer has confirmed the node's clock.
+    Own,
+}
+
+/// Returns a batch of the deleted keys that are `delay_ms` overdue, and of the expired ones.
+fn due_keys<P: Policy>(
+    cx: &Context<P>,
+    delay_ms: u64,
+    until_ms: Option<(u64, Writers)>,
+) -> Vec<Bytes> {
+    let deadlines = cx.local.deadlines();
+    let deleted = cx
+        .now
+        .elapsed_ms
+        .checked_sub(delay_ms)
+        .map(|ms| deadlines.deleted(ms));
+    let is_own = |cell: &P::Cell| {
+        cell.dot_ranges()
+            .all(|run| position_of(run.replica) == cx.config.node.0)
+    };
+    let expired = until_ms.map(|(ms, writers)| {
+        let may_sweep =
+            move |key: &&Bytes| writers == Writers::All || cx.local.cell(key).is_some_and(is_own);
+        deadlines.expired(ms).filter(may_sweep)
+    });
+    // The key's next write must win at the nodes that still hold this entry.
+    let is_in_past = |key: &&Bytes| {
+        let time = cx.local.time_of(key);
+        time <= cx.local.clock().last() || cx.local.clock().clone().observe(time, cx.now).is_ok()
+    };
+    let due = deleted
+        .into_iter()
+        .flatten()
+        .chain(expired.into_iter().flatten());
+    due.filter(is_in_past).take(BATCH_KEYS).cloned().collect()
+}
+
+fn remove<P: Policy>(cx: &mut Context<P>, key: &Bytes, execution: &Execution) {
+    let has_deadline = cx.local.cell(key).and_then(P::deadline).is_some();
+    cx.counters.keys_expired += u64::from(has_deadline);
+    if cx.local.replica().forgets() {
+        cx.counters.tombstones_purged += u64::from(!has_deadline);
+        cx.observe_clock(cx.local.time_of(key));
+        return cx.local.forget(key);
+    }
+    cx.counters.remains_forgotten += u64::from(!has_deadline);
+    let _panicked = cx.local.change(key, None, |edit| {
+        if has_deadline {
+            P::expire(edit, execution);
+        }
+        if P::has_remains(edit) {
+            P::forget(edit);
+        }
+        true
+    });
+}

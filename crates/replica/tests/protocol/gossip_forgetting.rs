@@ -1,0 +1,293 @@
+//! What gossip nodes forget, and what that and a large counter cost.
+
+mod mesh;
+mod random;
+
+use bytes::Bytes;
+use replica::crdt::{Edit, TotalWinsCounter};
+use replica::policies::expiring::{self, Condition, Expiring, ExpiringValue, KeyStep, Operation};
+use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
+use replica::storage::MemoryStorage;
+use replica::{CausalWrite, ClockKind, Command, Lww, Policy, RequestError};
+
+use crate::sample;
+use mesh::{HOUR_MS, Mesh, STEP_MS, config};
+
+const GRACE_MS: u64 = 20_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+struct Hit;
+
+impl CausalWrite for Hit {
+    type Store = TotalWinsCounter;
+
+    fn apply(&self, hits: &mut Edit<'_, TotalWinsCounter>) -> bool {
+        hits.add(1);
+        true
+    }
+
+    fn size(&self) -> usize {
+        0
+    }
+}
+
+fn hit(key: Bytes, ttl_ms: u64) -> Command<Operation<Hit>> {
+    let window = KeyStep::Expire(expiring::Expiry::AfterMs(ttl_ms), Condition::IfUnset);
+    Operation::from_iter([expiring::Step::Apply(Hit), expiring::Step::Key(window)])
+        .into_command(key)
+}
+
+fn clear(key: Bytes) -> Command<Operation<Hit>> {
+    Operation::from(expiring::Step::Key(KeyStep::Delete)).into_command(key)
+}
+
+fn total(cell: &Expiring<TotalWinsCounter>) -> i128 {
+    cell.store.value()
+}
+
+fn extend(ttl_ms: u64) -> RegisterWrite {
+    RegisterWrite::Steps(vec![Step::expire(Expiry::After(ttl_ms))])
+}
+
+fn session(key: Bytes, ttl_ms: u64) -> Command<RegisterWrite> {
+    RegisterWrite::put_with_ttl("session", ttl_ms).into_command(key)
+}
+
+fn key(number: u32) -> Bytes {
+    format!("{number:016}").into()
+}
+
+fn assert_keys_leave_nothing<P: Policy>(
+    clock: ClockKind,
+    life: fn(Bytes) -> Vec<Command<P::Write>>,
+) {
+    for (nodes, keys) in [(1, 10), (3, 1), (3, sample(2_500, 30_000))] {
+        let mut config = config(GRACE_MS);
+        config.clock = clock;
+        config.durable = true;
+        let mut mesh = Mesh::<P>::new(0, nodes, config);
+        mesh.run(1_000);
+        for number in 0..keys {
+            for command in life(key(number)) {
+                mesh.request(1 + number % nodes, command)
+                    .expect("the node serves");
+            }
+            if number % 20 == 0 {
+                mesh.run(STEP_MS);
+            }
+        }
+        mesh.run(GRACE_MS / 2);
+        assert_eq!(
+            mesh.partition(1).unswept_count(),
+            keys as usize,
+            "the grace period has not ended"
+        );
+        mesh.settle(120_000, |it| {
+            it.status().entries == 0 && it.status().log_events <= 4_096
+        });
+        for id in mesh.ids() {
+            let disk = mesh.machines[&id].disk.clone();
+            mesh.start(id, disk, 0);
+            assert_eq!(
+                mesh.partition(id).status().entries,
+                0,
+                "the disk has forgotten too"
+            );
+        }
+    }
+}
+
+/// G1.
+#[test]
+fn deleted_and_expired_keys_leave_nothing() {
+    let hybrid = config(0).clock;
+    assert_keys_leave_nothing::<Lww>(ClockKind::Lamport, |key| {
+        vec![Command::put(key.clone(), "v".into()), Command::delete(key)]
+    });
+    assert_keys_leave_nothing::<Register>(hybrid, |key| {
+        vec![
+            session(key.clone(), HOUR_MS),
+            RegisterWrite::delete().into_command(key),
+        ]
+    });
+    assert_keys_leave_nothing::<Register>(hybrid, |key| vec![session(key, 500)]);
+}
+
+/// G1.
+#[test]
+fn deleted_and_expired_counters_leave_nothing() {
+    let hybrid = config(0).clock;
+    assert_keys_leave_nothing::<ExpiringValue<Hit>>(hybrid, |key| vec![hit(key, 500)]);
+    assert_keys_leave_nothing::<ExpiringValue<Hit>>(hybrid, |key| {
+        vec![hit(key.clone(), HOUR_MS), clear(key)]
+    });
+}
+
+/// G2. The node with the wrong clock has the lowest ID, and so would sweep first.
+#[test]
+fn node_with_a_wrong_clock_removes_no_session_and_reports_its_clock() {
+    for (peers, hours) in [(1, 1), (3, 1), (3, 24 * 365), (3, -1)] {
+        let mut mesh = Mesh::<Register>::new(0, peers + 1, config(GRACE_MS));
+        mesh.stop(1);
+        for number in 0..100 {
+            mesh.request(2, session(key(number), HOUR_MS / 2))
+                .expect("the node serves");
+        }
+        mesh.start(1, MemoryStorage::default(), hours * HOUR_MS.cast_signed());
+        mesh.run(5 * GRACE_MS);
+        mesh.settle(5_000, |it| it.status().entries == 100);
+        assert!(mesh.read(2, &key(7)).is_ok_and(|it| it.value().is_some()));
+        let refusal = mesh.request(1, session(key(100), 1_000)).err();
+        match (peers, hours) {
+            // Of two nodes, neither can tell which clock is wrong.
+            (1, _) => assert_eq!(refusal, None),
+            (_, 1..) => assert!(
+                matches!(refusal, Some(RequestError::ClockAhead { .. })),
+                "{refusal:?}"
+            ),
+            _ => assert!(
+                matches!(refusal, Some(RequestError::ClockBehind { .. })),
+                "{refusal:?}"
+            ),
+        }
+    }
+}
+
+/// G2.
+#[test]
+fn skew_within_the_drift_bound_hides_nothing_from_the_other_nodes() {
+    let mut mesh = Mesh::<Register>::new(0, 3, config(HOUR_MS));
+    mesh.start(1, MemoryStorage::default(), 59_000);
+    for number in 0..20 {
+        mesh.request(2, session(key(number), 20_000))
+            .expect("the node serves");
+        mesh.run(3_000);
+        assert!(
+            mesh.read(3, &key(number))
+                .is_ok_and(|it| it.value().is_some())
+        );
+    }
+}
+
+/// G3.
+#[test]
+fn extension_survives_an_outage_of_any_length() {
+    for outage_ms in [12_000, 5 * GRACE_MS] {
+        for cut_off in 1..=3 {
+            let mut mesh = Mesh::<Register>::new(0, 3, config(GRACE_MS));
+            mesh.request(1, session(key(0), 6_000))
+                .expect("the node serves");
+            mesh.run(2_000);
+            mesh.isolate([cut_off]);
+            mesh.request(2, extend(HOUR_MS).into_command(key(0)))
+                .expect("the node serves");
+            mesh.run(outage_ms);
+            mesh.isolate([]);
+            mesh.settle(10_000, |it| it.status().entries == 1);
+            assert!(
+                mesh.read(cut_off, &key(0))
+                    .is_ok_and(|it| it.value().is_some())
+            );
+        }
+    }
+}
+
+#[test]
+fn node_that_was_away_for_many_grace_periods_brings_back_no_deleted_value() {
+    for max_log_events in [0, 1 << 20] {
+        let mut config = config(GRACE_MS);
+        config.max_log_events = max_log_events;
+        let mut mesh = Mesh::<Register>::new(0, 3, config);
+        mesh.request(3, RegisterWrite::put("old").into_command(key(0)))
+            .expect("the node serves");
+        mesh.settle(5_000, |it| it.status().entries == 1);
+        mesh.isolate([3]);
+        mesh.request(2, RegisterWrite::delete().into_command(key(0)))
+            .expect("the node serves");
+        mesh.run(5 * GRACE_MS);
+        assert_eq!(mesh.partition(1).status().entries, 0);
+        mesh.isolate([]);
+        mesh.settle(10_000, |it| it.status().entries == 0);
+    }
+}
+
+/// G5.
+#[test]
+fn overwritten_writes_leave_the_log() {
+    for keys in [1, 100] {
+        let mut mesh = Mesh::<Lww>::new(0, 2, config(HOUR_MS));
+        for number in 0..sample(6_000, 100_000) {
+            mesh.request(1, Command::put(key(number % keys), key(number)))
+                .expect("the node serves");
+            if number % 50 == 0 {
+                mesh.run(STEP_MS);
+            }
+        }
+        mesh.settle(70_000, |it| {
+            it.status().log_events <= 4_096 + 2 * keys as usize
+        });
+        mesh.start(3, MemoryStorage::default(), 0);
+        mesh.settle(3_000, |it| it.status().entries == keys as usize);
+    }
+}
+
+#[test]
+fn sweeping_costs_no_more_than_the_deletes() {
+    let nodes = sample(8, 30);
+    let keys = sample(300, 1_000);
+    let mut mesh = Mesh::<Register>::new(0, nodes, config(3 * GRACE_MS));
+    let mut cost_of = |write: Option<RegisterWrite>| {
+        let cost =
+            |mesh: &Mesh<Register>| (mesh.partition(1).status().context.event_count(), mesh.bytes);
+        let (events, bytes) = cost(&mesh);
+        for number in 0..keys {
+            if let Some(write) = write.clone() {
+                mesh.request(1 + number % nodes, write.into_command(key(number)))
+                    .expect("the node serves");
+            }
+            mesh.run(STEP_MS);
+        }
+        mesh.run(3 * GRACE_MS - u64::from(keys) * STEP_MS);
+        let after = cost(&mesh);
+        (after.0 - events, after.1 - bytes)
+    };
+    cost_of(Some(RegisterWrite::put("session")));
+    let deletes = cost_of(Some(RegisterWrite::delete()));
+    let sweeps = cost_of(None);
+    assert_eq!(mesh.partition(1).status().entries, 0);
+    assert!(
+        2 * sweeps.0 <= 3 * deletes.0 && 2 * sweeps.1 <= 3 * deletes.1,
+        "{sweeps:?} after {deletes:?}"
+    );
+}
+
+/// G4.
+#[test]
+fn hit_of_a_counter_costs_the_same_however_many_nodes_have_written_it() {
+    let [fresh, old] = [0, sample(100, 500)].map(|writers| {
+        let mut mesh = Mesh::<ExpiringValue<Hit>>::new(0, 5, config(HOUR_MS));
+        for id in 10..10 + writers {
+            mesh.start(id, MemoryStorage::default(), 0);
+            mesh.request(id, hit(key(0), HOUR_MS))
+                .expect("the node serves");
+            mesh.settle(10_000, |_| true);
+            mesh.stop(id);
+        }
+        let mut hit_for = |ms| {
+            let before = mesh.bytes;
+            for number in 0..ms / STEP_MS {
+                mesh.request(1 + number as u32 % 5, hit(key(0), HOUR_MS))
+                    .expect("the node serves");
+                mesh.run(STEP_MS);
+            }
+            mesh.bytes - before
+        };
+        hit_for(12_000);
+        let bytes = hit_for(6_000);
+        mesh.settle(10_000, |_| true);
+        let hits = total(&mesh.read(1, &key(0)).expect("the node serves"));
+        assert_eq!(hits, i128::from(writers) + 360);
+        bytes
+    });
+    assert!(2 * old <= 3 * fresh, "{old} bytes against {fresh}");
+}
