@@ -8,12 +8,14 @@
 //! 4. A node keeps dialling former members, so that a partition heals without any seed.
 //! 5. A node asks its seeds for a first member, and has synced once it has the events of
 //!    one that has.
+//! 6. Each member publishes a [`Profile`]. The members that share a collection have rings of their own.
 //!
 //! Only for `replica-runtime`. Any release may change it.
 //! `docs/internals/design/members.md` gives the reasons.
 
 mod links;
 mod list;
+mod profiles;
 mod rings;
 mod seeds;
 mod syncing;
@@ -23,11 +25,14 @@ mod tests;
 use crdt::causal::CausalContext;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::api::NodeId;
 use links::Link;
 pub use list::is_address;
 use list::{Buckets, List, Merge, Record, State};
+use profiles::Profiles;
+pub use profiles::{Collection, Edition, Profile};
 use rings::mix;
 use seeds::Seed;
 pub use seeds::SeedRequest;
@@ -85,6 +90,10 @@ pub enum Message {
     /// Asks which events the receiver has for all keys.
     AskEvents,
     Events(CausalContext),
+    /// Asks for a member's profile, in this edition or a later one.
+    AskProfile(NodeId, Edition),
+    /// Unlike the other messages, this one may be large, and must not delay them.
+    Profile(NodeId, Edition, Arc<Profile>),
 }
 
 /// Returns the events that the node has for all keys.
@@ -114,12 +123,16 @@ pub struct Members {
     now_ms: u64,
     ticked_ms: u64,
     due: Due,
-    /// The [revision](List::revision) and the number of failing links that `watched` follows from.
+    /// The revision of the list and its collections, and the number of failing links, that `watched`
+    /// follows from.
     linked_for: Option<(u64, usize)>,
     /// The round trip to the most distant recent peer.
     round_trip_ms: u64,
     seeds: Vec<Seed>,
     syncing: Syncing,
+    profiles: Profiles,
+    /// The members at this node's address that it has suspected for that reason.
+    predecessors: BTreeSet<NodeId>,
     rivalries: u32,
     random: u64,
 }
@@ -148,6 +161,7 @@ impl Members {
             boot_id: mix(random) as u32,
             has_synced: false,
             address,
+            profile: 0,
         };
         let mut members = Self {
             own,
@@ -166,6 +180,8 @@ impl Members {
             round_trip_ms: 0,
             seeds: Vec::new(),
             syncing: Syncing::default(),
+            profiles: Profiles::default(),
+            predecessors: BTreeSet::new(),
             rivalries: 0,
             random,
         };
@@ -195,6 +211,11 @@ impl Members {
     /// Iterates over the former members that have announced their departure.
     pub fn departed(&self) -> impl Iterator<Item = NodeId> {
         self.list.departed()
+    }
+
+    /// Iterates over the members to which this node keeps a link, open or not.
+    pub fn watched(&self) -> impl Iterator<Item = NodeId> {
+        self.watched.keys().copied()
     }
 
     /// Returns the nodes that the transport must dial, with their addresses.
@@ -252,6 +273,10 @@ impl Members {
             Message::Pong(sent_ms, longest_ms) => self.note_pong(from, sent_ms, longest_ms),
             Message::AskEvents => self.tell_events(from, events),
             Message::Events(theirs) => self.note_events(from, theirs),
+            Message::AskProfile(id, edition) => self.tell_profile(from, id, edition),
+            Message::Profile(id, edition, profile) => {
+                self.note_profile(from, id, edition, &profile)
+            }
         }
     }
 
@@ -276,6 +301,7 @@ impl Members {
         self.contacts
             .retain(|id, (_, until_ms)| now_ms < *until_ms || is_needed(id));
         self.suspect_silent();
+        self.suspect_predecessors();
         if take_due(&mut self.due.relink_ms, RELINK_MS, now_ms) {
             self.relink();
         }
@@ -285,6 +311,7 @@ impl Members {
             let peer = self.linked_members().nth(choice);
             peer.into_iter().for_each(|peer| self.send_digest(peer));
             self.ping(false);
+            self.review_profiles();
         }
         if take_due(&mut self.due.retry_ms, RETRY_MS, now_ms) {
             self.ping(true);
@@ -304,7 +331,8 @@ impl Members {
     /// Continues under another ID, and leaves the previous one to the [twin](Self::has_twin).
     pub fn rename(&mut self, own: NodeId) {
         self.list.remove(self.own);
-        self.own = own;
+        let former = std::mem::replace(&mut self.own, own);
+        self.rename_profile(former);
         self.rivalries = 0;
         // The seed that has reported the twin says nothing about the cluster's age.
         self.syncing.latest_sign_ms = None;
@@ -326,7 +354,10 @@ impl Members {
                 self.refute(&record);
             } else if record.is_valid() {
                 match self.list.merge(id, record, self.now_ms) {
-                    Merge::Changed => drop(self.news.insert(id, from)),
+                    Merge::Changed => {
+                        self.news.insert(id, from);
+                        self.fetch_profile(id, from);
+                    }
                     Merge::Outdated(newer) => corrections.push((id, newer)),
                     Merge::Unchanged => {}
                 }
@@ -369,6 +400,22 @@ impl Members {
         }
     }
 
+    /// Suspects each other member at this node's address once. It was probably this address's previous
+    /// process. A running node that only advertises the same address refutes that.
+    fn suspect_predecessors(&mut self) {
+        let sharing = self
+            .record
+            .address
+            .iter()
+            .flat_map(|it| self.list.alive_at(it));
+        let others = sharing.filter(|id| *id != self.own && !self.links.contains_key(id));
+        for id in others.collect::<Vec<_>>() {
+            if self.predecessors.insert(id) && self.list.suspect(id, self.now_ms) {
+                self.news.insert(id, self.own);
+            }
+        }
+    }
+
     /// Chooses the members to watch: the successors in the rings.
     fn relink(&mut self) {
         let is_failing = |id: NodeId| {
@@ -376,14 +423,17 @@ impl Members {
             watch.is_some_and(|it| self.now_ms >= it.seen_ms + SUSPECT_MS + self.opening_ms())
         };
         let failing = self.watched.keys().filter(|id| is_failing(**id)).count();
-        let state = Some((self.list.revision(), failing));
+        let state = Some((self.list.revision() + self.profiles.openings, failing));
         if state == self.linked_for {
             return;
         }
 
         let members = self.list.members().map(|(id, _)| id);
         let others: Vec<NodeId> = members.filter(|id| *id != self.own).collect();
-        let ids = rings::successors(self.own, &others, is_failing);
+        let mut ids = rings::successors(self.own, &others, is_failing);
+        for group in self.groups().into_iter().filter(|group| *group != others) {
+            ids.extend(rings::successors(self.own, &group, is_failing));
+        }
         let watch = |id| self.watched.get(&id).copied();
         let watched = ids
             .into_iter()

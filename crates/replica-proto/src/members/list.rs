@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::profiles::Edition;
 use super::rings::mix;
 use crate::api::NodeId;
 
@@ -44,6 +45,8 @@ pub struct Record {
     pub(super) boot_id: u32,
     pub(super) has_synced: bool,
     pub(super) address: Option<String>,
+    /// The number of the process's [profile](super::profiles).
+    pub(super) profile: u32,
 }
 
 /// The result of merging a record.
@@ -59,6 +62,8 @@ pub(super) enum Merge {
 pub(super) struct List {
     entries: BTreeMap<NodeId, Entry>,
     buckets: Buckets,
+    /// The nodes that are alive, by a hash of their addresses.
+    addresses: BTreeSet<(u64, NodeId)>,
     /// The nodes with each verdict but `Up`, by the time of that verdict.
     suspected: Timeline,
     failed: Timeline,
@@ -91,6 +96,13 @@ impl Record {
         self.address.as_deref().is_none_or(is_address)
     }
 
+    pub(super) const fn edition(&self) -> Edition {
+        Edition {
+            boot_id: self.boot_id,
+            number: self.profile,
+        }
+    }
+
     /// Returns whether digests cover the record. Others are forgotten at different times.
     fn is_compared(&self) -> bool {
         self.state == State::Alive
@@ -98,6 +110,16 @@ impl Record {
 }
 
 impl Entry {
+    /// Returns the entry's place in [`List::addresses`], if it has one.
+    fn place(&self, id: NodeId) -> Option<(u64, NodeId)> {
+        let address = self
+            .record
+            .address
+            .as_deref()
+            .filter(|_| self.verdict == Verdict::Up)?;
+        Some((hash_address(address), id))
+    }
+
     const fn is_member(&self) -> bool {
         matches!(self.verdict, Verdict::Up | Verdict::Suspected)
     }
@@ -116,6 +138,21 @@ impl List {
 
     pub(super) fn get(&self, id: NodeId) -> Option<&Record> {
         Some(&self.entries.get(&id)?.record)
+    }
+
+    /// Returns the record of a member that is not down.
+    pub(super) fn member(&self, id: NodeId) -> Option<&Record> {
+        let entry = self.entries.get(&id).filter(|it| it.is_member())?;
+        Some(&entry.record)
+    }
+
+    /// Iterates over the members that are alive at `address`.
+    pub(super) fn alive_at(&self, address: &str) -> impl Iterator<Item = NodeId> + use<'_> {
+        let hash = hash_address(address);
+        let found = self
+            .addresses
+            .range((hash, NodeId(0))..=(hash, NodeId(u32::MAX)));
+        found.map(|(_, id)| *id)
     }
 
     pub(super) fn is_alive(&self, id: NodeId) -> bool {
@@ -222,16 +259,29 @@ impl List {
         self.revision += 1;
     }
 
-    /// Declares the members down that have long been suspected, and forgets old records.
+    /// Declares the suspected members down that have long been so, or whose address another member has
+    /// taken over. Forgets old records.
     pub(super) fn expire(&mut self, allowance_ms: u64, now_ms: u64) {
-        while let Some(&(since_ms, id)) = self.suspected.first()
-            && since_ms + DOWN_MS + allowance_ms <= now_ms
-            && let Some(mut entry) = self.take(id)
-        {
-            entry.verdict = Verdict::Failed;
-            entry.since_ms = now_ms;
-            self.put(id, entry);
-            self.revision += 1;
+        let is_replaced = |id| {
+            let address = self.get(id).and_then(|it| it.address.as_deref());
+            address.is_some_and(|it| self.alive_at(it).next().is_some())
+        };
+        let is_down = |(since_ms, id): &&(u64, NodeId)| {
+            since_ms + DOWN_MS + allowance_ms <= now_ms || is_replaced(*id)
+        };
+        let down: Vec<NodeId> = self
+            .suspected
+            .iter()
+            .filter(is_down)
+            .map(|(_, id)| *id)
+            .collect();
+        for id in down {
+            if let Some(mut entry) = self.take(id) {
+                entry.verdict = Verdict::Failed;
+                entry.since_ms = now_ms;
+                self.put(id, entry);
+                self.revision += 1;
+            }
         }
         for verdict in [Verdict::Failed, Verdict::Departed] {
             while let Some(lost) = self.timeline(verdict)
@@ -245,6 +295,7 @@ impl List {
 
     fn put(&mut self, id: NodeId, entry: Entry) {
         self.toggle_hash(id, &entry.record);
+        self.addresses.extend(entry.place(id));
         if let Some(timeline) = self.timeline(entry.verdict) {
             timeline.insert((entry.since_ms, id));
         }
@@ -255,6 +306,9 @@ impl List {
     fn take(&mut self, id: NodeId) -> Option<Entry> {
         let entry = self.entries.remove(&id)?;
         self.toggle_hash(id, &entry.record);
+        if let Some(place) = entry.place(id) {
+            self.addresses.remove(&place);
+        }
         if let Some(timeline) = self.timeline(entry.verdict) {
             timeline.remove(&(entry.since_ms, id));
         }
@@ -281,6 +335,10 @@ impl List {
 /// Returns whether a peer's text is safe to keep and to log as an address.
 pub fn is_address(text: &str) -> bool {
     text.len() <= MAX_ADDRESS_BYTES && !text.contains(char::is_control)
+}
+
+fn hash_address(address: &str) -> u64 {
+    twox_hash::XxHash3_64::oneshot(address.as_bytes())
 }
 
 const fn bucket(id: NodeId) -> usize {

@@ -91,7 +91,8 @@ impl Members {
         }
     }
 
-    pub(super) fn set_synced(&mut self) {
+    /// Ends the wait for the cluster's data. A driver calls this if it knows that there is none.
+    pub fn set_synced(&mut self) {
         self.syncing = Syncing::default();
         self.record.has_synced = true;
         self.raise_above(self.record.version);

@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom as _;
 
 use super::list::MOST_LOST;
 use super::syncing::Source;
-use super::{Events, Members, Message};
+use super::{Collection, Events, Members, Message, Profile};
 use crate::api::NodeId;
 use world::{World, ordered};
 
@@ -354,4 +354,57 @@ fn messages_keep_their_bytes() {
     let digest = b"\0\xfd\xc9\xaf\xc2\x02";
     let records = b"\x02\x01\x07\xac\x02\0\xaf\x9b\xf7\xd8\x07\0\x01\x03h:1";
     assert_eq!(encoded, [&digest[..], records]);
+}
+
+/// G6.
+#[test]
+fn process_at_the_address_of_a_killed_one_replaces_it() {
+    for seed in seeds("0..3") {
+        let mut world = World::new(seed, 6);
+        world.settle("forming", 15_000);
+        let mut previous = 5;
+        for pause_ms in [0, 0, 3_000, 0, 0] {
+            world.processes[previous].is_running = false;
+            world.run(pause_ms);
+            previous = world.start_at(5);
+            world.settle("a restart", 3_000);
+        }
+    }
+}
+
+#[test]
+fn profiles_reach_all_members_and_the_holders_of_a_collection_link_up() {
+    for seed in seeds("0..2") {
+        let mut world = World::new(seed, 30);
+        world.loss = 0.1;
+        world.settle("forming", 15_000);
+        let holders = [3, 11, 29];
+        for edition in 0..3_u8 {
+            for index in holders {
+                let opened = Collection {
+                    value_type: "type".into(),
+                    has_synced: true,
+                };
+                world.processes[index].members.set_profile(Profile {
+                    collections: [("name".into(), opened)].into(),
+                    states: [("state".into(), vec![edition].into())].into(),
+                });
+            }
+            world.run(300);
+        }
+        world.processes[29].is_running = false;
+        world.settle("a crash", 15_000);
+        world.run(10_000);
+        for index in world.running() {
+            let profiles = world.processes[index].members.profiles();
+            let states: Vec<_> = profiles.map(|(_, it)| it.states["state"][0]).collect();
+            assert_eq!(states, [2, 2], "seed {seed}, process {index}");
+        }
+        assert!(
+            world.processes[3]
+                .members
+                .linked()
+                .any(|it| it == world.id(11))
+        );
+    }
 }

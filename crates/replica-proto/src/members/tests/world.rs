@@ -93,6 +93,15 @@ impl World {
         self.start_as(id)
     }
 
+    /// Starts a process that advertises the address of the process `index`.
+    pub(super) fn start_at(&mut self, index: usize) -> usize {
+        let started = self.start();
+        self.processes[started]
+            .members
+            .set_address(index.to_string());
+        started
+    }
+
     /// Starts a process whose wall clock is wrong by up to a year.
     pub(super) fn start_as(&mut self, id: NodeId) -> usize {
         let index = self.processes.len();
