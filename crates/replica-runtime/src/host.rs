@@ -27,6 +27,7 @@ mod machine;
 mod mailbox;
 mod plans;
 mod saving;
+mod shared_disk;
 mod shedding;
 mod startup;
 mod stopping;
@@ -58,6 +59,7 @@ pub use loading::{Build, OpenError, Origin, Source, load, open_file};
 pub use machine::{Batches, Flush, Keyspace, Machine, Output, Permit, fail};
 pub(crate) use mailbox::Stage;
 pub use mailbox::{InboxLimits, Mailbox};
+pub(crate) use shared_disk::{DiskShares, SharedDisk};
 pub(crate) use watchdog::timed_out;
 
 use crate::cluster::{ClusterId, ClusterStanding, Invitation, JoinError, StoreTerms};
@@ -146,6 +148,8 @@ pub struct Host {
     has_stopped: AtomicBool,
     /// Whether the node has stopped because it has created a second cluster.
     pub(crate) is_second_cluster: AtomicBool,
+    /// Whether a test has ever cut a link. Spares every message the lock otherwise.
+    has_cuts: AtomicBool,
     invalid_messages: AtomicU64,
 }
 
@@ -179,6 +183,7 @@ impl Host {
             stop_turn: tokio::sync::Mutex::default(),
             has_stopped: AtomicBool::new(false),
             is_second_cluster: AtomicBool::new(false),
+            has_cuts: AtomicBool::new(false),
             invalid_messages: AtomicU64::new(0),
         })
     }
@@ -230,6 +235,33 @@ impl Host {
     /// `None` before the event loop has started.
     pub fn control(&self) -> Option<&Control> {
         self.running.get().map(|(_, control)| control)
+    }
+
+    /// Returns the handles of all event loops: the node's own, and those that were [added](Self::attach).
+    pub(crate) fn controls(&self) -> Vec<Control> {
+        lock(&self.links).actors().to_vec()
+    }
+
+    /// Adds an event loop that shares the node's links and its home, and stops with it.
+    pub(crate) fn attach(&self, control: Control, home: SharedHome) {
+        control.keep(home);
+        lock(&self.links).attach(control.clone());
+        if self.home().is_none() {
+            control.send(Signal::Stop);
+        }
+    }
+
+    /// Drops the messages of exactly these `nodes`, and treats them as unreachable.
+    pub(crate) fn cut_off(self: &Arc<Self>, nodes: &[NodeId]) {
+        self.has_cuts.store(true, Relaxed);
+        let healed = lock(&self.links).set_cut(nodes);
+        for node in healed {
+            self.handler().reachable(node, true);
+        }
+    }
+
+    fn is_cut_off(&self, node: NodeId) -> bool {
+        self.has_cuts.load(Relaxed) && lock(&self.links).is_cut(node)
     }
 
     /// Returns the node's lifecycle state.
@@ -376,6 +408,7 @@ struct Arrivals(Weak<Host>);
 impl Handler for Arrivals {
     fn message(&self, from: NodeId, frame: Bytes) {
         if let Some(host) = self.0.upgrade()
+            && !host.is_cut_off(from)
             && let Err(error) = host.service.receive(&host, from, frame)
             && host.invalid_messages.fetch_add(1, Relaxed) == 0
         {
@@ -416,7 +449,7 @@ impl Handler for Arrivals {
             && let Some(control) = host.control()
             && control.disk_stall().is_none()
         {
-            control.send(Signal::Receiving(from));
+            lock(&host.links).signal(Signal::Receiving(from));
         }
     }
 

@@ -19,7 +19,7 @@
 //!
 //! # Value types
 //!
-//! All keys of a cluster hold one type, and that type decides what concurrent writes do.
+//! All keys of a cluster or a collection hold one type, and that type decides what concurrent writes do.
 //!
 //! | Type | Concurrent writes | Write with |
 //! |---|---|---|
@@ -42,9 +42,10 @@
 //! | Choose peers, storage, TLS, sharding or gossip | [`Builder`] |
 //! | Set a request's level, timeout, session or idempotency key | [`Call`] |
 //! | Run identical copies that find each other, and list them | [`Node::gossip`], [`Node::members`] |
+//! | Keep several value types, or a value for each member | [`Node::collection`], [`Node::member_state`] |
 //! | Add, remove or replace nodes | [`Builder::join`], [`Node::plan`] |
 //! | Let browsers and other devices edit documents | `sync` (feature `websocket`) |
-//! | Watch keys for changes | [`Node::subscribe`] |
+//! | Watch keys for changes | [`Node::watch`], [`Node::subscribe`] |
 //! | Back up and restore | [`Node::snapshot`] |
 //! | Monitor a node | [`Node::status`], and [`tracing`] events |
 //! | Start a cluster in a test | [`testing::Cluster`] |
@@ -85,9 +86,9 @@ pub use self::{
     net::tcp::TransportError,
 };
 pub use node::{
-    Builder, Call, Error, IdempotencyKey, Member, MemberEvent, MemberEvents, Mismatch, Node,
-    PeerStatus, Raw, ShutdownError, SnapshotError, StartError, Status, Subscription, SyncStatus,
-    Value,
+    Builder, Call, CollectionError, CollectionStatus, Entries, Error, IdempotencyKey, Member,
+    MemberEvent, MemberEvents, MemberState, Mismatch, Node, PeerStatus, Raw, Readable,
+    ShutdownError, SnapshotError, StartError, Status, Subscription, SyncStatus, Value, Watch,
 };
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Scan, Siblings, SortKey, Table, Versions,

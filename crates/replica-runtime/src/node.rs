@@ -3,15 +3,19 @@
 mod builder;
 mod call;
 mod changes;
+mod collections;
 mod defaults;
 #[cfg(feature = "documents")]
 pub(crate) mod documents;
+pub(crate) mod encoding;
 mod engine;
+mod entries;
 mod error;
 mod horizon;
 mod identity;
 mod layouts;
 mod machine;
+mod member_state;
 mod members;
 mod mismatches;
 mod notices;
@@ -27,35 +31,36 @@ mod storage;
 mod subscription;
 pub(crate) mod updates;
 mod value;
+mod watch;
 mod writers;
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use crdt::store::{Cut, Interval};
-use replica::{Guarantees, Lww, NodeId, Policy, RequestError, Session};
+use replica::{Guarantees, Lww, NodeId, Policy, Session};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{self, Instant};
 
 pub use builder::Builder;
 pub use call::{Call, IdempotencyKey};
 pub(crate) use call::{Context, timed_out};
+pub use collections::CollectionError;
 pub(crate) use engine::Engine;
+pub use entries::{Entries, Readable};
 pub use error::{Error, StartError};
 pub use identity::Mismatch;
+pub use member_state::MemberState;
 pub use members::{Member, MemberEvent, MemberEvents};
 pub use snapshot::SnapshotError;
-pub use status::{PeerStatus, Status, SyncStatus};
+pub use status::{CollectionStatus, PeerStatus, Status, SyncStatus};
 pub use stopper::ShutdownError;
 pub use subscription::Subscription;
 pub use value::{Raw, Value};
+pub use watch::Watch;
 #[cfg(test)]
 pub(crate) use {changes::Changes, machine::Single};
 
 use crate::host::Signal;
-use crate::system::unix_ms;
 use read::Reader;
 
 /// A handle to one running node of a cluster whose keys hold values of type `V`.
@@ -144,7 +149,8 @@ impl<V: Value> Node<V> {
     }
 
     /// Waits until this gossip node has once caught up with its cluster. It then has all writes
-    /// that an established member had at some time after this node started. Without gossip, this
+    /// that an established member had at some time after this node started, in each open
+    /// [collection](Self::collection). Without gossip, this
     /// is [`ready`](Self::ready).
     ///
     /// The call waits for as long as no seed or listed peer replies. If no member has synced either,
@@ -152,7 +158,8 @@ impl<V: Value> Node<V> {
     ///
     /// # Errors
     /// Fails in the same cases as `ready`, and if the node has no peer because a seed refuses it,
-    /// has a [`Mismatch`], or has replied for 15 s while [no link opens](Error::NoLink).
+    /// has a [`Mismatch`], or has replied for 15 s while [no link opens](Error::NoLink). Also fails if
+    /// the other members have one of its collections with another type.
     pub async fn synced(&self) -> Result<(), Error> {
         self.engine.synced().await
     }
@@ -199,52 +206,6 @@ impl<V: Value> Node<V> {
     /// [`subscribe`](Self::subscribe), it causes no traffic.
     pub fn subscribe_local(&self, prefix: impl AsRef<[u8]>) -> Subscription {
         self.engine.service.changes.local.add(key(prefix))
-    }
-
-    /// Returns the keys with the given prefix that hold a value on this node, in ascending order.
-    ///
-    /// The node does not contact its peers, so the list can lack recent keys. In a sharded cluster it
-    /// has only the keys that this node replicates. The node is blocked while it collects the keys.
-    ///
-    /// # Errors
-    /// Fails if the node is not serving.
-    pub async fn local_keys(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<Bytes>, Error> {
-        let timeout = Duration::from_millis(self.engine.config.request_timeout_ms);
-        let prefix = key(prefix);
-        let started = Instant::now();
-        loop {
-            match self.collect_keys(prefix.clone()).await {
-                Err(Error::Request(RequestError::Moving { .. })) if started.elapsed() < timeout => {
-                    time::sleep(engine::FIRST_PAUSE).await;
-                }
-                result => return result,
-            }
-        }
-    }
-
-    async fn collect_keys(&self, prefix: Bytes) -> Result<Vec<Bytes>, Error> {
-        let keys = self.engine.mailbox()?.inspect(move |machine| {
-            let mut keys = Vec::new();
-            let unix_ms = unix_ms();
-            let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);
-            for (_, partition) in machine.node.partitions() {
-                partition.check_listing()?;
-                let entries = rest
-                    .iter()
-                    .flat_map(|rest| partition.replica().map().within(rest));
-                let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
-                keys.extend(
-                    entries
-                        .filter(|(_, cell)| has_value::<V::Policy>(cell, unix_ms))
-                        .map(|(key, _)| key.clone()),
-                );
-            }
-            keys.sort_unstable();
-            Ok(keys)
-        });
-        let stall = || self.engine.host.control()?.disk_stall();
-        keys.await
-            .ok_or_else(|| stall().map_or(Error::Stopped, Error::from))?
     }
 
     /// Lets a recovering node finish with the data of the replicas that it can reach, although
@@ -314,6 +275,39 @@ impl<V: Value> Node<V> {
         mailbox.inspect(|machine| read(&machine.node)).await
     }
 
+    /// Drops the messages of exactly these `nodes`, and treats them as unreachable.
+    pub(crate) fn cut_off(&self, nodes: &[NodeId]) {
+        self.engine.host.cut_off(nodes);
+    }
+
+    /// Stops the node without handing its data over, and without telling the members.
+    pub(crate) async fn crash(&self) {
+        let timeout = std::time::Duration::from_millis(self.engine.config.request_timeout_ms);
+        self.engine.host.stop_within(None, timeout).await;
+    }
+
+    /// Waits until each event loop of the node has run its due timers.
+    pub(crate) async fn run_timers(&self) {
+        for control in self.engine.host.controls() {
+            control.apply(Signal::Save).await;
+        }
+    }
+
+    /// Returns the causal context of each collection, and the members' profiles.
+    pub(crate) fn shared_state(
+        &self,
+    ) -> (
+        Vec<(String, crdt::store::Knowledge<Bytes>)>,
+        notices::Profiles,
+    ) {
+        let all = self.engine.collections.all();
+        let contexts = all.iter().map(|it| (it.name.clone(), it.keys.knowledge()));
+        (
+            contexts.collect(),
+            Arc::clone(&self.engine.service.notices.profiles.borrow()),
+        )
+    }
+
     /// Returns a call that reads a key, and converts its state with `convert`.
     pub(crate) fn read_cell<'a, T: 'a>(
         &self,
@@ -351,14 +345,6 @@ impl<V: Value> fmt::Debug for Node<V> {
         f.debug_struct("Node")
             .field("id", &self.id())
             .finish_non_exhaustive()
-    }
-}
-
-/// Returns whether a read at the time `unix_ms` finds a value in `cell`.
-fn has_value<P: Policy>(cell: &P::Cell, unix_ms: u64) -> bool {
-    match P::deadline(cell) {
-        Some(deadline) if deadline <= unix_ms => !P::is_deleted(&P::as_of(cell, unix_ms)),
-        _ => !P::is_deleted(cell),
     }
 }
 

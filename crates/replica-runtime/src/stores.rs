@@ -20,10 +20,10 @@ mod sibling;
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use replica::api::{Floor, LwwWrite};
+use replica::api::{Floor, LwwWrite, StoredCell};
 use replica::{Command, Level, Lww, MultiValue, Policy as _, RequestError};
 
-use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
+use crate::node::{Builder, Call, Error, Node, Readable, Value, key as to_key};
 use crate::system::unix_ms;
 
 /// The majority store: a last-writer-wins store of strings that keeps every key on every node. It
@@ -78,8 +78,8 @@ pub struct Sibling;
 /// The gossip store: a last-writer-wins store of bytes that keeps every key on every node. It uses
 /// Lamport clocks, and requests complete without contacting other nodes.
 ///
-/// The [fanout](Builder::gossip) is 5 by default. The store keeps its tombstones for good. To see
-/// concurrent values, or where keys churn, start a [`Sibling`] store or [`Siblings`](crate::Siblings)
+/// The [fanout](Builder::gossip) is 5 by default. To see concurrent values,
+/// start a [`Sibling`] store or [`Siblings`](crate::Siblings)
 /// with gossip instead.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -107,6 +107,23 @@ store!(Timestamped, Lww, Builder::for_timestamped_store);
 store!(Causal, Lww, Builder::for_causal_store);
 store!(Sibling, MultiValue, sibling::preset);
 store!(Gossip, Lww, Builder::for_gossip_store);
+
+macro_rules! readable {
+    ($store:ident, $item:ty, $convert:expr) => {
+        impl Readable for $store {
+            type Item = $item;
+
+            fn read(cell: &StoredCell) -> Result<Option<$item>, Error> {
+                $convert(cell.value())
+            }
+        }
+    };
+}
+
+readable!(Majority, String, text);
+readable!(Timestamped, String, text);
+readable!(Causal, Bytes, |value: Option<&Bytes>| Ok(value.cloned()));
+readable!(Gossip, Bytes, |value: Option<&Bytes>| Ok(value.cloned()));
 
 impl Node<Majority> {
     /// Reads the value of a key. Returns `None` if the key is absent or deleted.

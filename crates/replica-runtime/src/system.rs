@@ -2,11 +2,54 @@
 
 use replica::protocol::Now;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Reads both clocks. `Now::elapsed_ms` counts from `started`.
+/// A node's clocks: those of the system, unless a test shifts them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Clock(Option<Shift>);
+
+/// How far a test has moved a node's clocks, in milliseconds.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Shift {
+    /// The time that has passed in addition, on both clocks.
+    pub(crate) advance_ms: Arc<AtomicU64>,
+    /// The error of the wall clock.
+    pub(crate) skew_ms: Arc<AtomicI64>,
+}
+
+impl Clock {
+    pub(crate) const fn shifted(shift: Shift) -> Self {
+        Self(Some(shift))
+    }
+
+    /// Reads both clocks. `Now::elapsed_ms` counts from `started`.
+    pub(crate) fn now(&self, started: Instant) -> Now {
+        self.shift(now(started))
+    }
+
+    pub(crate) fn unix_ms(&self) -> u64 {
+        self.shift(Now {
+            elapsed_ms: 0,
+            unix_ms: unix_ms(),
+        })
+        .unix_ms
+    }
+
+    fn shift(&self, now: Now) -> Now {
+        let Some(shift) = &self.0 else { return now };
+        let advance_ms = shift.advance_ms.load(Relaxed);
+        Now {
+            elapsed_ms: now.elapsed_ms + advance_ms,
+            unix_ms: (now.unix_ms + advance_ms).saturating_add_signed(shift.skew_ms.load(Relaxed)),
+        }
+    }
+}
+
+/// Reads both clocks of the system. `Now::elapsed_ms` counts from `started`.
 pub(crate) fn now(started: Instant) -> Now {
     Now {
         elapsed_ms: milliseconds(started.elapsed()),

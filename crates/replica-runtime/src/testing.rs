@@ -1,5 +1,6 @@
 //! Clusters for tests, and a conformance suite for [transports](transport).
 
+mod faults;
 pub mod transport;
 
 use replica::NodeId;
@@ -12,6 +13,7 @@ use tokio::time::{self, Instant};
 
 use crate::host::{LayoutError, NodeState};
 use crate::node::{Builder, Node, Value};
+use crate::system::{Clock, Shift};
 
 /// A cluster in this process whose nodes talk over TCP on loopback ports.
 ///
@@ -27,7 +29,10 @@ use crate::node::{Builder, Node, Value};
 /// ```
 ///
 /// The nodes keep their data in memory, so a restarted node recovers from the others. Give them
-/// directories with [`start_with`](Self::start_with), which can also turn on [`Builder::gossip`].
+/// directories with [`start_with`](Self::start_with). [`gossip`](Self::gossip) starts gossip nodes.
+///
+/// A test can [partition](Self::partition) the nodes, [crash](Self::crash) one, and
+/// [advance](Self::advance_clocks) or [skew](Self::skew_clock) their clocks.
 ///
 /// # Panics
 /// The methods panic if a node cannot start, and if an ID is not in the cluster.
@@ -38,8 +43,19 @@ pub struct Cluster<V: Value> {
     /// The number of nodes that the cluster was started with.
     founders: u32,
     is_gossip: bool,
-    configure: Box<dyn Fn(u32, Builder) -> Builder + Send + Sync>,
+    /// Whether the nodes come from [`Node::gossip`], and so have random IDs.
+    has_seeds: bool,
+    /// The nodes on one side of the partition, if there is one.
+    isolated: Vec<u32>,
+    /// The shift of each node's clocks. All share their advance.
+    shifts: Vec<Shift>,
+    configure: Configure,
 }
+
+type Configure = Box<dyn Fn(u32, Builder) -> Builder + Send + Sync>;
+
+/// Only a fault keeps new gossip nodes from listing each other for this long.
+const FORMING_LIMIT: Duration = Duration::from_secs(120);
 
 impl<V: Value> Cluster<V> {
     /// Starts nodes with the IDs 1 to `nodes`, and waits until they are ready.
@@ -53,13 +69,8 @@ impl<V: Value> Cluster<V> {
         nodes: u32,
         configure: impl Fn(u32, Builder) -> Builder + Send + Sync + 'static,
     ) -> Self {
-        let mut cluster = Self {
-            listeners: (0..nodes).map(|_| bind()).collect(),
-            founders: nodes,
-            is_gossip: false,
-            nodes: (0..nodes).map(|_| None).collect(),
-            configure: Box::new(configure),
-        };
+        let mut cluster = Self::without_nodes(nodes, Box::new(configure));
+        (0..nodes).for_each(|_| _ = cluster.add_place());
         for id in 1..=nodes {
             cluster.restart(id).await;
         }
@@ -73,13 +84,64 @@ impl<V: Value> Cluster<V> {
         cluster
     }
 
+    /// Starts nodes with [`Node::gossip`], and waits until they have synced and list each other.
+    ///
+    /// The methods of the cluster number them from 1, although their own [IDs](Node::id) are random.
+    pub async fn gossip(nodes: u32) -> Self {
+        Self::gossip_with(nodes, |_, builder| builder).await
+    }
+
+    /// Starts a cluster like [`gossip`](Self::gossip). `configure` gets each node's number and builder,
+    /// every time that the node starts.
+    pub async fn gossip_with(
+        nodes: u32,
+        configure: impl Fn(u32, Builder) -> Builder + Send + Sync + 'static,
+    ) -> Self {
+        let mut cluster = Self::without_nodes(nodes, Box::new(configure));
+        cluster.is_gossip = true;
+        cluster.has_seeds = true;
+        for _ in 0..nodes {
+            let id = cluster.add_place();
+            cluster.restart(id).await;
+        }
+        for node in cluster.nodes() {
+            let synced = node.synced().await;
+            synced.unwrap_or_else(|error| panic!("{} has not synced: {error}", node.id()));
+        }
+        cluster.wait_until_settled(FORMING_LIMIT).await;
+        cluster
+    }
+
+    fn without_nodes(founders: u32, configure: Configure) -> Self {
+        Self {
+            listeners: Vec::new(),
+            nodes: Vec::new(),
+            founders,
+            is_gossip: false,
+            has_seeds: false,
+            isolated: Vec::new(),
+            shifts: Vec::new(),
+            configure,
+        }
+    }
+
+    /// Makes room for a further node, and returns its number.
+    fn add_place(&mut self) -> u32 {
+        self.listeners.push(bind());
+        self.nodes.push(None);
+        let advance_ms = self.shifts.first().map(|it| it.advance_ms.clone());
+        self.shifts.push(Shift {
+            advance_ms: advance_ms.unwrap_or_default(),
+            ..Shift::default()
+        });
+        self.nodes.len() as u32
+    }
+
     /// Starts a node with the next ID, waits until it is ready, and returns the ID. The node
     /// forwards all requests to the members until a [layout change](Self::change) makes it a
     /// member. Under gossip, it becomes a member by itself.
     pub async fn join(&mut self) -> u32 {
-        self.listeners.push(bind());
-        self.nodes.push(None);
-        let id = self.nodes.len() as u32;
+        let id = self.add_place();
         self.restart(id).await;
         let ready = self.node(id).ready().await;
         ready.unwrap_or_else(|error| panic!("node {id} is not ready: {error}"));
@@ -103,7 +165,10 @@ impl<V: Value> Cluster<V> {
     }
 
     /// Waits until all running nodes serve, and the replicas of each key on them have seen the same
-    /// writes. Gossip nodes must also list the same members, and no stopped node.
+    /// writes. Gossip nodes must also agree on their collections and member states, and list the same
+    /// members and no stopped node. A crashed node is listed for about ten seconds.
+    ///
+    /// During a [partition](Self::partition), only the data of the nodes on the same side is compared.
     ///
     /// # Panics
     /// Panics if they still differ after `timeout`, for example because writes continue.
@@ -146,7 +211,25 @@ impl<V: Value> Cluster<V> {
         let listener = self.listeners[self.index(id)]
             .try_clone()
             .expect("a socket can be shared");
-        let mut builder = Node::builder(id).in_memory().listener(listener);
+        let mut builder = if self.has_seeds {
+            self.gossip_builder(id)
+        } else {
+            self.numbered_builder(id)
+        };
+        builder.clock = Clock::shifted(self.shifts[self.index(id)].clone());
+        (self.configure)(id, builder.listener(listener))
+    }
+
+    fn gossip_builder(&self, id: u32) -> Builder {
+        let others = self.numbered().filter(|(other, _)| *other != id);
+        let seeds: Vec<_> = others.map(|(other, _)| self.address(other)).collect();
+        let mut builder = Node::gossip(&seeds);
+        builder.is_founder = seeds.is_empty();
+        builder
+    }
+
+    fn numbered_builder(&self, id: u32) -> Builder {
+        let mut builder = Node::builder(id).in_memory();
         if id <= self.founders || self.is_gossip {
             builder = builder.peers((1..=self.founders).map(|id| (id, self.address(id))));
         }
@@ -154,7 +237,14 @@ impl<V: Value> Cluster<V> {
         if let Some(seed) = self.seed_for(id).filter(|_| has_grown) {
             builder = builder.join(self.address(seed));
         }
-        (self.configure)(id, builder)
+        builder
+    }
+
+    /// Iterates over the running nodes with their numbers.
+    fn numbered(&self) -> impl Iterator<Item = (u32, &Node<V>)> {
+        (1..)
+            .zip(&self.nodes)
+            .filter_map(|(id, node)| Some((id, node.as_ref()?)))
     }
 
     /// Shuts a node down, if it runs.
@@ -172,6 +262,7 @@ impl<V: Value> Cluster<V> {
         let node = self.builder(id).start().await;
         self.nodes[index] =
             Some(node.unwrap_or_else(|error| panic!("node {id} cannot start: {error}")));
+        self.apply_partition();
     }
 
     /// Shuts all nodes down.
@@ -183,35 +274,59 @@ impl<V: Value> Cluster<V> {
 
     /// Describes one thing on which the running nodes do not agree yet.
     async fn difference(&self) -> Option<String> {
-        let first = self.nodes().next()?;
-        let is_stopped = |id: &NodeId| matches!(self.nodes.get(id.0 as usize - 1), Some(None));
-        let mut members = first.members().into_iter().map(|member| member.id);
-        if let Some(id) = members.find(is_stopped).filter(|_| self.is_gossip) {
-            return Some(format!("{id} is stopped, but still listed"));
+        if self.is_gossip
+            && self.isolated.is_empty()
+            && let Some(difference) = self.member_difference()
+        {
+            return Some(difference);
         }
         let mut seen = BTreeMap::new();
-        for node in self.nodes() {
+        for (number, node) in self.numbered() {
             let id = node.id();
             let contexts = node.inspect(|node| {
                 let partitions = node.partitions();
-                let contexts = partitions.map(|(id, it)| (id, it.replica().knowledge().clone()));
+                let contexts =
+                    partitions.map(|(id, it)| (id.to_string(), it.replica().knowledge().clone()));
                 contexts.collect::<Vec<_>>()
             });
             let is_up = node.engine.state() == NodeState::Up;
             let Some(contexts) = contexts.await.filter(|_| is_up) else {
                 return Some(format!("{id} does not serve"));
             };
-            if self.is_gossip && node.members() != first.members() {
-                return Some(format!("{id} and {} list different members", first.id()));
-            }
-            for (partition, context) in contexts {
-                let (other, theirs) = seen.entry(partition).or_insert((id, context.clone()));
+            let collections = node.shared_state().0.into_iter();
+            let collections = collections.map(|(name, context)| (format!("{name:?}"), context));
+            for (keys, context) in contexts.into_iter().chain(collections) {
+                let side = self.isolated.contains(&number);
+                let (other, theirs) = seen
+                    .entry((side, keys.clone()))
+                    .or_insert((id, context.clone()));
                 if *theirs != context {
-                    return Some(format!("{id} and {other} have seen different writes"));
+                    return Some(format!(
+                        "{id} and {other} have seen different writes of {keys}"
+                    ));
                 }
             }
         }
         None
+    }
+
+    /// Describes one thing about the members on which the gossip nodes do not agree yet.
+    fn member_difference(&self) -> Option<String> {
+        let first = self.nodes().next()?;
+        let is_stopped = |id: &NodeId| match self.nodes.get(id.0 as usize - 1) {
+            _ if self.has_seeds => self.nodes().all(|it| it.id() != *id),
+            place => matches!(place, Some(None)),
+        };
+        if let Some(id) = first.members().into_iter().map(|it| it.id).find(is_stopped) {
+            return Some(format!("{id} is stopped, but still listed"));
+        }
+        let state = |node: &Node<V>| (node.members(), node.shared_state().1);
+        let other = self.nodes().find(|it| state(it) != state(first))?;
+        Some(format!(
+            "{} and {} list different members or states",
+            other.id(),
+            first.id()
+        ))
     }
 
     /// Returns a running member other than the node `id`.

@@ -7,11 +7,8 @@ mod lattice;
 mod siblings;
 mod table;
 
-use bytes::Bytes;
 use replica::policies::expiring::{Condition, Expiry, KeyStep};
 use replica::{Config, MultiValue};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 pub use edits::Edits;
@@ -20,7 +17,7 @@ pub(crate) use siblings::write_after;
 pub use siblings::{Siblings, Versions};
 pub use table::{Batch, Page, Pages, Scan, SortKey, Table};
 
-use crate::node::Error;
+use crate::node::encoding::{decode, encode, encode_checked};
 
 /// Makes `max_cell_bytes` hold unless the application has raised `max_value_bytes` above it. The
 /// protocol lets every key grow to the larger of the two.
@@ -41,23 +38,4 @@ fn ttl_ms(ttl: Duration) -> u64 {
 
 fn expire_after(ttl: Duration, condition: Condition) -> KeyStep {
     KeyStep::Expire(Expiry::AfterMs(ttl_ms(ttl)), condition)
-}
-
-fn encode(value: &impl Serialize) -> Result<Bytes, Error> {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(value, &mut bytes).map_err(|error| Error::Encode(error.to_string()))?;
-    Ok(bytes.into())
-}
-
-/// Encodes a value, and checks that readers will be able to decode it.
-fn encode_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<(Bytes, T), Error> {
-    let bytes = encode(value)?;
-    let decoded = ciborium::from_reader(&bytes[..]);
-    let decoded =
-        decoded.map_err(|error| Error::Encode(format!("it cannot be decoded again: {error}")))?;
-    Ok((bytes, decoded))
-}
-
-fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, Error> {
-    ciborium::from_reader(&bytes[..]).map_err(|error| Error::Decode(error.to_string()))
 }

@@ -33,7 +33,7 @@ use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
     Signal,
 };
-use crate::system::{blocking, may_block, milliseconds, now};
+use crate::system::{Clock, blocking, may_block, milliseconds};
 
 /// The capacity of the output buffer that is kept between batches.
 const KEPT_OUTPUTS: usize = 1 << 12;
@@ -70,6 +70,7 @@ pub struct Actor<M: Machine> {
     next_request: u64,
     /// When `Now::elapsed_ms` was zero.
     started: Instant,
+    clock: Clock,
     space: FreeSpace,
     saving: Saving,
     watch: Watch,
@@ -151,12 +152,17 @@ impl<M: Machine> Actor<M> {
             full_batches: 0,
             next_request: 0,
             started: Instant::now(),
+            clock: Clock::default(),
             is_stopping: false,
             has_failed: false,
             was_up: false,
         };
         actor.publish_impairments();
         (actor, mailbox)
+    }
+
+    pub(crate) fn with_clock(self, clock: Clock) -> Self {
+        Self { clock, ..self }
     }
 
     /// Starts the event loop: on its own thread if every commit waits for the disk, and otherwise
@@ -240,8 +246,12 @@ impl<M: Machine> Actor<M> {
         first
     }
 
+    fn now(&self) -> Now {
+        self.clock.now(self.started)
+    }
+
     fn time_to_next_timer(&self) -> Duration {
-        let elapsed_ms = now(self.started).elapsed_ms;
+        let elapsed_ms = self.now().elapsed_ms;
         let deadline = deadline(&*self.shared.read());
         let wait_ms = deadline.map_or(IDLE_MS, |due| due.saturating_sub(elapsed_ms));
         let wait = Duration::from_millis(wait_ms);
@@ -275,7 +285,7 @@ impl<M: Machine> Actor<M> {
     }
 
     fn publish_overload(&mut self) {
-        let now = now(self.started);
+        let now = self.now();
         let has_clients = self.has_waiting_clients();
         let machine = self.shared.read();
         let pressures = machine.keyspaces().map(|keyspace| keyspace.pressure(now));
@@ -306,7 +316,7 @@ impl<M: Machine> Actor<M> {
         if self.batch.commands.is_empty() {
             return;
         }
-        let now = now(self.started);
+        let now = self.now();
         let shared = Arc::clone(&self.shared);
         let mut machine = shared.write();
         for command in mem::take(&mut self.batch.commands) {

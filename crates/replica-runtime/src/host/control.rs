@@ -45,6 +45,8 @@ pub enum Signal {
     GossipPeer(NodeId, bool),
     /// A peer's message is arriving slowly. See [`replica::protocol::Node::handle_receiving`].
     Receiving(NodeId),
+    /// This many members of a gossip cluster sweep deleted keys before this node does.
+    SweepRank(u32),
 }
 
 /// The lifecycle state of a node.

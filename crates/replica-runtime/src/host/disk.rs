@@ -1,10 +1,11 @@
 //! The interface between an actor and its store.
 
-use replica::storage::StorageError;
+use replica::api::PartitionId;
+use replica::storage::{Storage, StorageError};
 use std::time::Duration;
 
 use super::Batches;
-use crate::disk::{Room, Store, StoreReader};
+use crate::disk::{Room, Space, Store, StoreReader};
 
 /// The storage to which a node's [event loop](super::Actor) commits its changes.
 ///
@@ -49,6 +50,18 @@ pub trait Disk: Send {
         None
     }
 
+    /// Returns the stored data of a partition of the first keyspace, if the store can have any.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    fn read_partition(
+        &self,
+        partition: PartitionId,
+    ) -> Result<Option<Box<dyn Storage>>, StorageError> {
+        let _ = partition;
+        Ok(None)
+    }
+
     /// Syncs everything, and records that the node stopped cleanly.
     ///
     /// # Errors
@@ -85,6 +98,13 @@ impl Disk for Store {
 
     fn reader(&self) -> Option<StoreReader> {
         Some(Self::reader(self))
+    }
+
+    fn read_partition(
+        &self,
+        partition: PartitionId,
+    ) -> Result<Option<Box<dyn Storage>>, StorageError> {
+        Ok(Some(Box::new(self.partition(Space::Strings, partition))))
     }
 
     fn close(self: Box<Self>) -> Result<(), StorageError> {

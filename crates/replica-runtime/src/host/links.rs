@@ -2,7 +2,7 @@
 
 use replica::NodeId;
 use replica::driver::liveness::PhiAccrual;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::suspects::Suspects;
@@ -17,8 +17,10 @@ pub(super) struct Links {
     pub(super) reachable: BTreeSet<NodeId>,
     pub(super) has_had_peer: bool,
     pub(super) suspects: Suspects,
-    /// The actor, once it runs.
-    actor: Option<Control>,
+    /// The actors that run: the node's own, and one for each collection.
+    actors: Vec<Control>,
+    /// The peers whose messages a test drops, and whether the transport reaches each.
+    cut: BTreeMap<NodeId, bool>,
 }
 
 impl Links {
@@ -28,20 +30,49 @@ impl Links {
             reachable: BTreeSet::new(),
             has_had_peer: false,
             suspects: Suspects::new(detector),
-            actor: None,
+            actors: Vec::new(),
+            cut: BTreeMap::new(),
         }
     }
 
     /// Sends the current state to a new actor, and all later changes too.
     pub(super) fn attach(&mut self, actor: Control) {
-        self.actor = Some(actor);
-        self.report_unreachable(self.peers.iter());
+        for &peer in self.peers.iter().filter(|it| !self.reachable.contains(*it)) {
+            actor.send(Signal::Reachable(peer, false));
+        }
         for &node in &self.reachable {
-            self.signal(Signal::Reachable(node, true));
+            actor.send(Signal::Reachable(node, true));
             if self.suspects.contains(node) {
-                self.signal(Signal::Suspected(node, true));
+                actor.send(Signal::Suspected(node, true));
             }
         }
+        self.actors.push(actor);
+    }
+
+    pub(super) fn actors(&self) -> &[Control] {
+        &self.actors
+    }
+
+    pub(super) fn is_cut(&self, node: NodeId) -> bool {
+        self.cut.contains_key(&node)
+    }
+
+    /// Treats exactly these `nodes` as cut off. Returns those that have become reachable.
+    pub(super) fn set_cut(&mut self, nodes: &[NodeId]) -> Vec<NodeId> {
+        let healed = self
+            .cut
+            .iter()
+            .filter(|(node, is_connected)| **is_connected && !nodes.contains(node));
+        let healed = healed.map(|(node, _)| *node).collect();
+        self.cut.retain(|node, _| nodes.contains(node));
+        for &node in nodes {
+            if !self.is_cut(node) {
+                let is_connected = self.reachable.contains(&node);
+                self.set_reachable(node, false);
+                self.cut.insert(node, is_connected);
+            }
+        }
+        healed
     }
 
     pub(super) fn set_peers(&mut self, peers: Arc<[NodeId]>) {
@@ -50,6 +81,10 @@ impl Links {
     }
 
     pub(super) fn set_reachable(&mut self, node: NodeId, is_reachable: bool) {
+        if let Some(is_connected) = self.cut.get_mut(&node) {
+            *is_connected = is_reachable;
+            return;
+        }
         if is_reachable {
             self.reachable.insert(node);
             self.has_had_peer = true;
@@ -87,8 +122,8 @@ impl Links {
         }
     }
 
-    fn signal(&self, signal: Signal) {
-        if let Some(actor) = &self.actor {
+    pub(super) fn signal(&self, signal: Signal) {
+        for actor in &self.actors {
             actor.send(signal);
         }
     }

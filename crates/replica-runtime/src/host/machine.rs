@@ -189,6 +189,11 @@ pub trait Keyspace {
     /// Returns the nodes whose clocks are too far ahead, and by how many milliseconds.
     fn clocks_ahead(&self) -> BTreeMap<NodeId, u64>;
 
+    /// Returns how far the node's clock is behind, if it rejects writes for that reason.
+    fn clock_behind_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the current layout. The default is `None`, which means that the layout is fixed.
     fn layout(&self) -> Option<&Arc<Layout>> {
         None
@@ -226,6 +231,7 @@ impl<P: Policy> Keyspace for Node<P> {
             Signal::Leave => self.handle_leave(),
             Signal::GossipPeer(node, is_peer) => self.handle_gossip_peer(node, is_peer),
             Signal::Receiving(from) => self.handle_receiving(from, now),
+            Signal::SweepRank(rank) => self.set_sweep_rank(rank),
             Signal::Save | Signal::Stop => {}
         }
     }
@@ -282,6 +288,11 @@ impl<P: Policy> Keyspace for Node<P> {
         self.partitions()
             .flat_map(|(_, partition)| partition.clocks_ahead())
             .collect()
+    }
+
+    fn clock_behind_ms(&self) -> Option<u64> {
+        self.partitions()
+            .find_map(|(_, partition)| partition.clock_behind_ms())
     }
 
     fn layout(&self) -> Option<&Arc<Layout>> {

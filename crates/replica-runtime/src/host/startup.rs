@@ -39,7 +39,7 @@ pub(crate) struct Startup {
 
 /// A share of the node's home, which keeps the data directory locked. The mutex is held while the
 /// node starts.
-pub(super) type SharedHome = Arc<Mutex<Startup>>;
+pub(crate) type SharedHome = Arc<Mutex<Startup>>;
 
 impl Startup {
     /// Returns the first share of `home`. Dropping the last share cancels `dropped`.

@@ -88,9 +88,7 @@ impl Host {
         let home = lock(&self.home).take();
         let store = lock(&self.store).take();
         drop((store, home));
-        if let Some(control) = self.control() {
-            control.send(Signal::Stop);
-        }
+        lock(&self.links).signal(Signal::Stop);
     }
 
     /// Returns whether the node has closed its store and dropped its storage.

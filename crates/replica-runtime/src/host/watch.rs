@@ -17,6 +17,7 @@ pub(super) struct Watch {
     checked: Instant,
     counters: Counters,
     clocks: BTreeMap<NodeId, u64>,
+    is_behind: bool,
 }
 
 impl Watch {
@@ -26,6 +27,7 @@ impl Watch {
             checked: Instant::now(),
             counters: Counters::default(),
             clocks: BTreeMap::new(),
+            is_behind: false,
         }
     }
 
@@ -43,12 +45,17 @@ impl Watch {
         self.checked = Instant::now();
         let mut counters = Counters::default();
         let mut ahead = BTreeMap::new();
+        let mut behind_ms = None;
         for keyspace in keyspaces {
+            behind_ms = behind_ms.or(keyspace.clock_behind_ms());
             counters = counters.plus(keyspace.counters());
             ahead.extend(keyspace.clocks_ahead());
         }
         self.log_damage(counters);
         self.log_clocks(ahead);
+        if !std::mem::replace(&mut self.is_behind, behind_ms.is_some()) && self.is_behind {
+            tracing::error!(node = %self.node, behind_ms, "this node's clock is behind most other nodes: rejecting writes");
+        }
     }
 
     fn log_damage(&mut self, found: Counters) {

@@ -18,6 +18,7 @@ use crate::cluster::Invitation;
 use crate::disk::StoreSettings;
 use crate::net::tls::PeerTls;
 use crate::net::{Handler, Transport};
+use crate::system::Clock;
 
 type Configure = Box<dyn FnOnce(&mut Config) + Send>;
 type StartTransport = Box<dyn FnOnce(Arc<dyn Handler>) -> io::Result<Arc<dyn Transport>> + Send>;
@@ -61,6 +62,9 @@ pub struct Builder {
     value_name: Option<String>,
     drops_unknown_fields: bool,
     tombstone_age: Option<Duration>,
+    pub(crate) clock: Clock,
+    /// Whether a test knows that this gossip node is the first of its cluster.
+    pub(crate) is_founder: bool,
 }
 
 /// Where a node gets its invitation to a running cluster.
@@ -94,6 +98,8 @@ impl Builder {
             value_name: None,
             drops_unknown_fields: false,
             tombstone_age: None,
+            clock: Clock::default(),
+            is_founder: false,
         }
     }
 
@@ -302,9 +308,15 @@ impl Builder {
         self
     }
 
-    /// Makes a store with caller-supplied timestamps purge the tombstones that are older than
-    /// `age`. Set it on every node. By default such a store keeps its tombstones, and other stores
-    /// purge theirs without a setting.
+    /// Sets the age from which tombstones are purged. Set it on every node.
+    ///
+    /// **Under gossip,** this is the grace period after which a node removes deleted keys and expired
+    /// values, in all its collections. The default is an hour. A write that reaches no other node for
+    /// that long survives a concurrent delete.
+    ///
+    /// **With quorums,** only a store with caller-supplied timestamps takes this setting, and keeps its
+    /// tombstones without it. `start` refuses it for any other store, which purges as soon as that is
+    /// safe, and for caller-supplied timestamps under gossip. The rest of this text concerns quorums.
     ///
     /// The timestamps must come from [`Node::timestamp`](super::Node::timestamp) or another
     /// [`HybridClock`](crdt::HybridClock). Smaller ones, such as Unix times, count as old at once.

@@ -129,7 +129,7 @@ impl<'a, T: 'a> Call<'a, T> {
             // A call that waits in vain takes memory and CPU time from the others. A read at level
             // `One` rarely needs the event loop.
             if (is_write || options.level != Level::One)
-                && let Some(Err(error)) = engine.host.control().map(Control::admit_call)
+                && let Some(Err(error)) = engine.control().map(Control::admit_call)
             {
                 return Box::pin(async { Err(error.into()) });
             }

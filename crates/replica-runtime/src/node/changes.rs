@@ -74,6 +74,12 @@ impl Changes {
         }
     }
 
+    /// Ends all subscriptions.
+    pub(super) fn close(&self) {
+        self.local.close();
+        self.cluster.close();
+    }
+
     /// Reports changed keys. Without a layout every node has every key, so no log is kept.
     pub(super) fn publish(&self, keys: Vec<Bytes>, layout: Option<&Arc<Layout>>) {
         if keys.is_empty() {

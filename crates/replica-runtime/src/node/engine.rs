@@ -10,12 +10,14 @@ use tokio::sync::oneshot;
 use tokio::time::{self, Instant};
 
 use super::Error;
+use super::collections::{Collections, find_other_type};
+use super::identity::Mismatch;
 use super::machine::Single;
 use super::service::NodeService;
 use super::stopper::Stopper;
 use super::writers::Writers;
 use crate::host::{Control, Host, Mailbox, NodeState, Stage, timed_out};
-use crate::system::{milliseconds, unix_ms};
+use crate::system::{Clock, milliseconds};
 
 /// The first and the longest pause before a request that found too few nodes is tried again.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -24,18 +26,19 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 /// How far a hybrid timestamp may be ahead of a node's clock, in milliseconds.
 pub(super) const DRIFT_BOUND_MS: u64 = 60_000;
 
-/// A running node. Dropping it stops the node.
+/// A running node, or one of its collections. Dropping the last of these stops the node.
 pub(crate) struct Engine<P: Policy> {
     /// The builder's settings. Only the service knows the final partitions and quorums.
     pub(crate) config: Config,
     /// Generates timestamps for the application, in a store that takes them from its callers.
-    pub(crate) clock: SharedHybridClock,
+    pub(crate) clock: Arc<SharedHybridClock>,
     pub(crate) drops_unknown_fields: bool,
     pub(crate) runtime: Handle,
     pub(crate) writers: Writers,
     pub(super) host: Arc<Host>,
     pub(super) service: Arc<NodeService<P>>,
-    pub(super) stopper: Stopper,
+    pub(super) collections: Arc<Collections>,
+    pub(super) stopper: Arc<Stopper>,
     /// Locked while a snapshot is written. Two with one path would remove each other's files.
     pub(super) snapshots: Arc<tokio::sync::Mutex<()>>,
     /// Why the node could not start after it joined its cluster.
@@ -43,6 +46,37 @@ pub(crate) struct Engine<P: Policy> {
 }
 
 impl<P: Policy> Engine<P> {
+    /// Returns the engine of another collection of this node.
+    pub(super) fn with_service<Q: Policy>(
+        &self,
+        service: Arc<NodeService<Q>>,
+        config: Config,
+    ) -> Engine<Q> {
+        Engine {
+            clock: Arc::clone(&self.clock),
+            drops_unknown_fields: self.drops_unknown_fields,
+            runtime: self.runtime.clone(),
+            writers: Writers::new(config.placement()),
+            host: Arc::clone(&self.host),
+            collections: Arc::clone(&self.collections),
+            stopper: Arc::clone(&self.stopper),
+            snapshots: Arc::clone(&self.snapshots),
+            start_error: Arc::clone(&self.start_error),
+            service,
+            config,
+        }
+    }
+
+    /// Returns the node's wall-clock time.
+    pub(crate) fn unix_ms(&self) -> u64 {
+        self.service.clock.unix_ms()
+    }
+
+    /// Returns the handle of this collection's event loop, once that runs.
+    pub(super) fn control(&self) -> Option<&Control> {
+        self.service.mailbox().map(Mailbox::control)
+    }
+
     pub(super) fn id(&self) -> NodeId {
         let new_id = self.service.notices.standing.borrow().new_id;
         new_id.unwrap_or(self.config.node)
@@ -107,7 +141,7 @@ impl<P: Policy> Engine<P> {
 
     pub(super) async fn ready(&self) -> Result<(), Error> {
         loop {
-            let stall = self.host.control().and_then(Control::disk_stall);
+            let stall = self.control().and_then(Control::disk_stall);
             match self.mailbox().map(|mailbox| mailbox.control().state()) {
                 Ok(_) if stall.is_some() => {}
                 Ok(NodeState::Up)
@@ -137,7 +171,7 @@ impl<P: Policy> Engine<P> {
         self.ready().await?;
         while self.config.gossip.is_some() {
             let standing = self.service.notices.standing.borrow().clone();
-            if standing.has_synced {
+            if standing.has_synced && self.have_collections_synced()? {
                 break;
             }
             if let Some((peer, cause)) = standing.mismatch {
@@ -155,10 +189,30 @@ impl<P: Policy> Engine<P> {
         Ok(())
     }
 
+    /// Returns whether all collections have synced. Fails if the other members have one with another type.
+    fn have_collections_synced(&self) -> Result<bool, Error> {
+        let profiles = Arc::clone(&self.service.notices.profiles.borrow());
+        let mut have_synced = true;
+        for it in self.collections.all().iter() {
+            have_synced &= it.has_synced.load(Relaxed);
+            if let Some((peer, theirs)) =
+                find_other_type(&profiles, self.id(), (&it.name, &it.value_type))
+            {
+                let cause = Mismatch::Collection {
+                    name: it.name.clone(),
+                    ours: it.value_type.clone(),
+                    theirs: theirs.to_owned(),
+                };
+                return Err(Error::Mismatch { peer, cause });
+            }
+        }
+        Ok(have_synced)
+    }
+
     /// Waits until the disk stalls, and returns the error for that.
     pub(super) async fn stalled(&self) -> Error {
         loop {
-            match self.host.control().and_then(Control::disk_stall) {
+            match self.control().and_then(Control::disk_stall) {
                 Some(error) => return error.into(),
                 None => time::sleep(LONGEST_PAUSE).await,
             }
@@ -256,7 +310,7 @@ impl<P: Policy> Engine<P> {
         deadline: Instant,
     ) -> Result<Outcome<P::Cell>, Error> {
         let mailbox = self.mailbox()?;
-        if let Some(outcome) = read_locally(mailbox, request) {
+        if let Some(outcome) = read_locally(mailbox, request, &self.service.clock) {
             return Ok(outcome);
         }
         let bytes = request.command.key().len() + request.command.written().map_or(0, P::size);
@@ -299,6 +353,7 @@ impl<P: Policy> Engine<P> {
 fn read_locally<P: Policy>(
     mailbox: &Mailbox<Single<P>>,
     request: &Request<P::Write>,
+    clock: &Clock,
 ) -> Option<Outcome<P::Cell>> {
     let (Command::Get { key }, Level::One) = (&request.command, request.level) else {
         return None;
@@ -307,6 +362,6 @@ fn read_locally<P: Policy>(
         .read_durable()?
         .node
         .partition_for(key)?
-        .read_one_at(key, &request.floor, unix_ms())
+        .read_one_at(key, &request.floor, clock.unix_ms())
         .ok()?
 }

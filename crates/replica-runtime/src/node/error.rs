@@ -132,6 +132,21 @@ pub enum Error {
         /// The difference in milliseconds.
         ahead_ms: u64,
     },
+    /// The [member states](super::MemberState) of this node would be too large together.
+    #[error(
+        "the member states of this node would have {size} bytes together, and the limit is {limit}"
+    )]
+    MemberStateTooLarge {
+        /// The bytes of all names and encoded values.
+        size: usize,
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// A [watch](super::Node::watch) needs all keys, but this node replicates only some.
+    #[error(
+        "this node does not replicate all keys, so it cannot watch them; use `subscribe` and `get`"
+    )]
+    Sharded,
     /// The operating system refused the thread that [`Call::wait`](super::Call::wait) needs.
     #[error("cannot start a thread for the request, so nothing was changed: {0}")]
     NoThread(String),
@@ -226,6 +241,12 @@ pub enum StartError {
     /// One of two settings would have no effect.
     #[error("`{0}` cannot be combined with `{1}`")]
     Conflicting(&'static str, &'static str),
+    /// [`purge_tombstones_after`](super::Builder::purge_tombstones_after) would have no effect.
+    #[error(
+        "`purge_tombstones_after` has no effect here, so remove it: it needs either gossip or \
+         caller-supplied timestamps, but not both"
+    )]
+    NoPurgeByAge,
     /// `accept_secret` was called without `secret`.
     #[error("`accept_secret` needs a `secret` of this node's own")]
     NoSecret,

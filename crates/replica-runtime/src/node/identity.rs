@@ -22,6 +22,16 @@ pub enum Mismatch {
         /// The kind and name of the other value type.
         theirs: String,
     },
+    /// The other members have a [collection](super::Node::collection) with another value type.
+    #[error("the collection {name:?} has the value type {ours:?} here and {theirs:?} there")]
+    Collection {
+        /// The collection's name.
+        name: String,
+        /// The kind and name of this node's value type.
+        ours: String,
+        /// The kind and name of the other value type.
+        theirs: String,
+    },
     /// A cluster-wide setting differs.
     #[error(transparent)]
     Setting(#[from] TermsDifference),

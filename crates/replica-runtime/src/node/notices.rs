@@ -5,16 +5,19 @@ mod feeds;
 mod gossip;
 mod polls;
 mod seeds;
+mod sharing;
 
 use replica::{ClockKind, Config, NodeId};
 use replica_proto::members::{self, is_address};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{self, MissedTickBehavior};
 
 use super::changes::{Changes, Cursor, Page};
+use super::collections::Collections;
 use super::identity::Stamp;
 use super::members::{Roster, Rosters};
 use super::service::NOTICE;
@@ -30,6 +33,7 @@ pub(super) use gossip::{Local, Standing, random_id};
 use polls::Polls;
 use seeds::Asking;
 pub(super) use seeds::Seeds;
+use sharing::Sharing;
 
 /// The interval of heartbeats and retransmissions.
 const TICK: Duration = Duration::from_millis(250);
@@ -54,6 +58,7 @@ pub(super) enum Notice {
     Members(members::Message),
     /// The sender's wall clock, in Unix milliseconds, and whether it asks for the receiver's.
     Clock(u64, bool),
+    Shared(sharing::Shared),
     /// The presence of devices in the named document.
     #[cfg(feature = "documents")]
     Presence(String, crdt::document::cluster::internal::Announcement),
@@ -71,9 +76,14 @@ pub(super) enum Event {
     Refusal(String, String),
     /// The node is about to shut down, and has no peer that stays.
     SeekStayer,
+    /// The node's collections or states have changed. The sender is dropped once its handles show that.
+    Publish(oneshot::Sender<()>),
     /// The node shuts down. The sender is dropped once that is announced.
     Leave(oneshot::Sender<()>),
 }
+
+/// The profiles of the current members.
+pub(crate) type Profiles = Arc<BTreeMap<NodeId, Arc<members::Profile>>>;
 
 /// A handle to the task. It queues events until the task starts.
 pub(super) struct Notices {
@@ -83,6 +93,8 @@ pub(super) struct Notices {
     pub(super) rosters: Rosters,
     pub(super) clocks: Arc<PeerClocks>,
     pub(super) standing: watch::Receiver<Standing>,
+    pub(super) profiles: watch::Receiver<Profiles>,
+    pub(super) started: time::Instant,
 }
 
 /// The task's ends of the channels, and the seeds.
@@ -90,6 +102,7 @@ struct Unstarted {
     inbox: mpsc::Receiver<Event>,
     roster: watch::Sender<Arc<Roster>>,
     standing: watch::Sender<Standing>,
+    profiles: watch::Sender<Profiles>,
     seeds: Option<Seeds>,
 }
 
@@ -98,17 +111,21 @@ impl Notices {
         let (events, inbox) = mpsc::channel(MAX_EVENTS);
         let (roster, rosters) = watch::channel(Arc::default());
         let (standing, standings) = watch::channel(Standing::default());
+        let (profiles, shown_profiles) = watch::channel(Profiles::default());
         Self {
             events,
             unstarted: Mutex::new(Some(Unstarted {
                 inbox,
                 roster,
                 standing,
+                profiles,
                 seeds: None,
             })),
             rosters,
             clocks: Arc::new(PeerClocks::new()),
             standing: standings,
+            profiles: shown_profiles,
+            started: time::Instant::now(),
         }
     }
 
@@ -125,15 +142,16 @@ impl Notices {
         (local, control): (Box<dyn Local>, Control),
         stamp: Stamp,
         config: &Config,
-        changes: Arc<Changes>,
+        (changes, collections): (Arc<Changes>, Option<Arc<Collections>>),
     ) {
         let Some(ends) = lock(&self.unstarted).take() else {
             return;
         };
-        let gossip = config.gossip.is_some().then(|| {
+        let gossip = collections.map(|collections| {
             let start = |seeds| Asking::new(seeds, self.events.clone());
-            let shown = (ends.standing, ends.roster.clone());
-            Gossip::new(host, (local, control.clone()), ends.seeds.map(start), shown)
+            let shown = (ends.standing, ends.roster.clone(), ends.profiles);
+            let parts = (local, control.clone(), Sharing::new(collections));
+            Gossip::new(host, parts, ends.seeds.map(start), shown)
         });
         let task = Task {
             outbox: Outbox {
@@ -161,6 +179,13 @@ impl Notices {
             };
             let _late = time::timeout(LEAVE_TIMEOUT, leave).await;
         }
+    }
+
+    /// Passes the node's collections and states on to the members, and waits until its handles show them.
+    pub(super) async fn publish(&self) {
+        let (done, published) = oneshot::channel();
+        let _ended = self.events.send(Event::Publish(done)).await;
+        let _dropped = published.await;
     }
 
     pub(super) fn push(&self, event: Event) {
@@ -200,8 +225,9 @@ impl Outbox {
     /// a transport that stops does not wait for them.
     fn flush(&self, members: &mut members::Members, is_control: bool) {
         for (to, message) in members.take_messages() {
+            let is_small = !matches!(message, members::Message::Profile(..));
             let mut frame = encode(self.stamp, &Notice::Members(message));
-            frame.is_control = is_control;
+            frame.is_control = is_control && is_small;
             if let Some(host) = self.host.upgrade() {
                 host.send(to, frame);
             }
@@ -297,6 +323,11 @@ impl Task {
                     gossip.seek_stayer(host);
                 }
             }
+            Event::Publish(_done) => {
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.share(false, &self.outbox);
+                }
+            }
             Event::Leave(_done) => {
                 if let Some(gossip) = &mut self.gossip {
                     gossip.leave(&self.outbox);
@@ -327,6 +358,7 @@ impl Task {
                 }
             }
             (Notice::Members(message), Some(gossip)) => gossip.receive(from, message, outbox),
+            (Notice::Shared(notice), Some(gossip)) => gossip.sharing.receive(from, notice, outbox),
             (Notice::Clock(unix_ms, asks), _) => {
                 if let Some(clocks) = &self.clocks {
                     clocks.record(from, unix_ms);

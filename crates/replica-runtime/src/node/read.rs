@@ -16,7 +16,6 @@ use tokio::task::coop;
 use super::call::{Job, Options};
 use super::{Call, Engine, Error};
 use crate::net::BoxFuture;
-use crate::system::unix_ms;
 
 /// The reads at level `One` on one thread after which one of them lets other tasks run.
 const READS_PER_YIELD: u32 = 1 << 8;
@@ -74,7 +73,11 @@ where
             return partition.read_in_session(key, session, committed).cloned();
         }
         match partition.replica().map().get(key) {
-            Some(cell) if P::deadline(cell).is_some_and(|at_ms| at_ms <= unix_ms()) => None,
+            Some(cell)
+                if P::deadline(cell).is_some_and(|at_ms| at_ms <= self.reader.0.unix_ms()) =>
+            {
+                None
+            }
             cell => Some(cell.cloned().unwrap_or_default()),
         }
     }

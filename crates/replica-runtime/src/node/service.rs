@@ -5,27 +5,33 @@
 
 use bytes::Bytes;
 use crdt::causal::CausalContext;
+use crdt::store::Knowledge;
 use replica::api::Placement;
-use replica::protocol::{MessageOf, map_values, visit_values};
+use replica::protocol::{Message, MessageOf, map_values, visit_values};
 use replica::{Config, NodeId, Policy};
 use serde::{Deserialize, Serialize};
+use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::changes::Changes;
+use super::collections::{Collection, Collections, Keys, Probes};
 use super::defaults::Defaults;
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
 use super::mismatches::Mismatches;
 use super::notices::{Event, Local, Notices};
 use super::outdated::Outdated;
+use super::status::CollectionStatus;
 use crate::cluster::{ClusterId, ClusterStanding, StoreTerms, WIRE_VERSION, WireMismatch};
 use crate::disk::{StoreReader, caught};
 use crate::host::wire::{self, InvalidMessage, LastFrame, WireFormat};
 use crate::host::{
-    self, Actor, BeginError, Control, Home, Host, InboxLimits, Mailbox, Service, Source,
+    self, Actor, BeginError, Control, Disk, Home, Host, InboxLimits, Mailbox, Service, SharedDisk,
+    Source,
 };
 use crate::net::Frame;
+use crate::system::Clock;
 
 /// The first bytes of the kinds of frame. No frame of the Redis server starts with them.
 const PACKET: u8 = 0x71;
@@ -60,7 +66,7 @@ struct Running<P: Policy> {
     mismatches: Arc<Mismatches>,
 }
 
-/// The [`Service`] of a node with one keyspace.
+/// The [`Service`] of a node, and the same for each of its collections.
 pub(crate) struct NodeService<P: Policy> {
     config: Config,
     identity: Identity,
@@ -73,6 +79,9 @@ pub(crate) struct NodeService<P: Policy> {
     pub(super) mismatches: Arc<Mismatches>,
     pub(super) changes: Arc<Changes>,
     pub(super) notices: Arc<Notices>,
+    pub(super) clock: Clock,
+    /// `None` in the service of a collection.
+    collections: Option<Arc<Collections>>,
     #[cfg(feature = "documents")]
     pub(super) documents: super::documents::Registry,
 }
@@ -82,6 +91,8 @@ impl<P: Policy> NodeService<P> {
         Self {
             changes: Arc::new(Changes::new(config.node)),
             notices: Arc::new(Notices::new()),
+            clock: Clock::default(),
+            collections: None,
             #[cfg(feature = "documents")]
             documents: super::documents::Registry::default(),
             outdated: Outdated::new(&config),
@@ -92,6 +103,67 @@ impl<P: Policy> NodeService<P> {
             running: OnceLock::new(),
             mismatches: Arc::default(),
         }
+    }
+
+    pub(super) fn with(self, clock: Clock, collections: Arc<Collections>) -> Self {
+        let collections = Some(collections);
+        Self {
+            clock,
+            collections,
+            ..self
+        }
+    }
+
+    pub(super) fn for_collection<Q: Policy>(
+        &self,
+        config: Config,
+        identity: Identity,
+    ) -> NodeService<Q> {
+        NodeService {
+            notices: Arc::clone(&self.notices),
+            mismatches: Arc::clone(&self.mismatches),
+            clock: self.clock.clone(),
+            ..NodeService::new(config, identity, self.defaults)
+        }
+    }
+
+    /// Starts the event loop, whose frames carry `stamp`. A collection passes its probes through `probes`.
+    pub(super) fn run(
+        &self,
+        host: &Arc<Host>,
+        stamp: Stamp,
+        (machine, disk): (Single<P>, Box<dyn Disk>),
+        probes: Option<Arc<Probes>>,
+    ) -> io::Result<&Mailbox<Single<P>>> {
+        // A strong reference would keep the mailbox open, and the actor would never end by itself.
+        let weak = Arc::downgrade(host);
+        let mut last = LastFrame::default();
+        let timeout = Duration::from_millis(self.config.request_timeout_ms);
+        let router = move |to, message: MessageOf<P>| {
+            if let Some((probes, (_, envelope))) = probes.as_ref().zip(message.envelope())
+                && let Message::Probe { digest } = envelope.message
+                && !probes.admit(digest)
+            {
+                return;
+            }
+            if let Some(host) = weak.upgrade() {
+                let expiry = message.expires().then_some(timeout);
+                let packet = Packet::<P> {
+                    kind: PACKET,
+                    stamp,
+                    message,
+                };
+                let is_same = |a: &Packet<P>, b: &Packet<P>| wire::is_same(&a.message, &b.message);
+                // The application's `Serialize` runs here.
+                let send = || host.send(to, last.encode(packet, is_same).expiring_after(expiry));
+                if let Err(panic) = caught(send) {
+                    tracing::error!(peer = to.0, panic, "dropped a message after a panic");
+                }
+            }
+        };
+        let (actor, mailbox) = Actor::new(machine, disk, Box::new(router), InboxLimits::default());
+        actor.with_clock(self.clock.clone()).spawn()?;
+        Ok(&self.running.get_or_init(|| (stamp, mailbox)).1)
     }
 
     pub(super) fn identity(&self) -> Identity {
@@ -182,48 +254,34 @@ impl<P: Policy> Service for NodeService<P> {
             let node = source.node(SPACE, &config)?;
             Ok(Single::new(node, Arc::clone(&self.changes)))
         };
-        let (machine, disk) = host::load(|build| home.open(build), build)?;
+        let (machine, mut disk) = host::load(|build| home.open(build), build)?;
         if let Some(risk) = super::status::quorum_risk(&machine.node) {
             tracing::warn!(node = config.node.0, "{risk}");
         }
         let store = disk.reader();
         let stamp = self.identity().stamp(cluster);
-        // A strong reference would keep the mailbox open, and the actor would never end by itself.
-        let weak = Arc::downgrade(host);
-        let mut last = LastFrame::default();
-        let timeout = Duration::from_millis(config.request_timeout_ms);
-        let router = move |to, message: MessageOf<P>| {
-            if let Some(host) = weak.upgrade() {
-                let expiry = message.expires().then_some(timeout);
-                let packet = Packet::<P> {
-                    kind: PACKET,
-                    stamp,
-                    message,
-                };
-                let is_same = |a: &Packet<P>, b: &Packet<P>| wire::is_same(&a.message, &b.message);
-                // The application's `Serialize` runs here.
-                let send = || host.send(to, last.encode(packet, is_same).expiring_after(expiry));
-                if let Err(panic) = caught(send) {
-                    tracing::error!(peer = to.0, panic, "dropped a message after a panic");
-                }
-            }
-        };
-        let (actor, mailbox) = Actor::new(machine, disk, Box::new(router), InboxLimits::default());
-        actor
-            .spawn()
-            .map_err(|error| BeginError::Interrupted(error.to_string()))?;
+        let collections = self
+            .collections
+            .as_ref()
+            .filter(|_| config.gossip.is_some());
+        if let Some(collections) = collections {
+            let (first, shares) = SharedDisk::new(disk, config.durable);
+            collections.disk.get_or_init(|| shares);
+            disk = Box::new(first);
+        }
+        let running = self.run(host, stamp, (machine, disk), None);
+        let mailbox = running.map_err(|error| BeginError::Interrupted(error.to_string()))?;
         let control = mailbox.control().clone();
         let running = Running {
             mailbox: mailbox.clone(),
             mismatches: Arc::clone(&self.mismatches),
         };
-        self.running.get_or_init(|| (stamp, mailbox));
         self.notices.start(
             host,
             (Box::new(running), control.clone()),
             stamp,
             &config,
-            Arc::clone(&self.changes),
+            (Arc::clone(&self.changes), collections.cloned()),
         );
         Ok((control, store))
     }
@@ -259,7 +317,12 @@ impl<P: Policy> Service for NodeService<P> {
                     notice => self.notices.push(Event::Received(from, notice)),
                 }
             }
-            (Some((&(PACKET | NOTICE), _)), _) => host.announce_cluster(from),
+            (Some((&(PACKET | NOTICE), rest)), _) => {
+                match self.collections.as_ref().and_then(|it| it.with_stamp(rest)) {
+                    Some(collection) => collection.keys.receive(host, from, frame)?,
+                    None => host.announce_cluster(from),
+                }
+            }
             _ => {
                 return Err(InvalidMessage::Malformed(
                     "it is not from a `Node` of this version".into(),
@@ -287,6 +350,28 @@ impl<P: Policy> Service for NodeService<P> {
         postcard::to_stdvec(&hello)
             .expect("plain data serialises")
             .into()
+    }
+}
+
+impl<P: Policy> Keys for NodeService<P> {
+    fn receive(&self, host: &Host, from: NodeId, frame: Bytes) -> Result<(), InvalidMessage> {
+        Service::receive(self, host, from, frame)
+    }
+
+    fn knowledge(&self) -> Knowledge<Bytes> {
+        let machine = self.mailbox().map(Mailbox::read);
+        let partition = machine.as_ref().and_then(|it| it.node.partitions().next());
+        partition
+            .map(|(_, it)| it.replica().knowledge().clone())
+            .unwrap_or_default()
+    }
+
+    fn describe(&self, collection: &Collection) -> CollectionStatus {
+        CollectionStatus::of(self, collection)
+    }
+
+    fn close(&self) {
+        self.changes.close();
     }
 }
 

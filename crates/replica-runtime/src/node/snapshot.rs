@@ -55,11 +55,18 @@ impl<V: Value> Node<V> {
 
     async fn copy_store(&self, path: PathBuf) -> Result<SnapshotReport, SnapshotError> {
         let engine = &self.engine;
-        self.signal(Signal::Save).await?;
+        engine.mailbox()?;
+        for control in engine.host.controls() {
+            control
+                .apply(Signal::Save)
+                .await
+                .then_some(())
+                .ok_or(Error::Stopped)?;
+        }
         let home = engine.host.home().ok_or(Error::Stopped)?;
         let store = engine.host.store().ok_or(SnapshotError::NoDirectory)?;
         let snapshots = Arc::clone(&engine.snapshots);
-        let value_type = engine.service.identity().value_type;
+        let value_type = engine.collections.identity.value_type.clone();
         let (done, copied) = oneshot::channel();
         let copy = move || {
             let turn = snapshots.blocking_lock();

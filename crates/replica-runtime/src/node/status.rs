@@ -1,16 +1,21 @@
 //! The state of a node as plain data.
 
-use replica::protocol::Counters;
+use replica::protocol::{Counters, Partition};
 use replica::{NodeId, Policy};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Engine, has_value};
+use super::Engine;
+use super::collections::Collection;
+use super::entries::value_at;
+use super::service::NodeService;
 use crate::cluster::ClusterId;
-use crate::host::{Control, NodeState};
-use crate::system::unix_ms;
+use crate::host::{Control, Mailbox, NodeState};
 
 /// A snapshot of one node, for monitoring. Returned by [`Node::status`](super::Node::status).
+///
+/// The counts of keys, events, bytes and requests are those of the handle's own collection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Status {
@@ -35,6 +40,10 @@ pub struct Status {
     pub keys: usize,
     /// The number of deleted keys that are still stored as tombstones.
     pub tombstones: usize,
+    /// Under gossip, the number of deleted and expired keys that wait for the end of their grace period.
+    pub unswept_keys: usize,
+    /// The number of writes in the log from which peers catch up.
+    pub log_events: usize,
     /// The number of requests in flight that this node coordinates.
     pub pending_requests: usize,
     /// Whether the node is fetching data that it lacks, before it serves or while it serves.
@@ -50,14 +59,38 @@ pub struct Status {
     pub is_disk_stalled: bool,
     /// Whether the node rejects writes or timestamps because its clock is ahead of most other nodes.
     pub is_clock_ahead: bool,
-    /// The other members of the current layout. In a gossip cluster, the configured peers.
+    /// Whether a gossip node rejects writes because its clock is behind most other nodes.
+    pub is_clock_behind: bool,
+    /// The other members of the current layout. Under gossip, the peers to which the node has or wants
+    /// a link.
     pub peers: Vec<PeerStatus>,
     /// The further peers to which a gossip node has links, usually up to eight. See also
     /// [`Node::members`](super::Node::members).
     pub learned_peers: Vec<NodeId>,
+    /// The named [collections](super::Node::collection) that the node has opened.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub collections: Vec<CollectionStatus>,
     /// The open documents and the devices, on a node whose value type is `Documents`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync: Option<SyncStatus>,
+}
+
+/// One named collection of a gossip node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct CollectionStatus {
+    /// The collection's name.
+    pub name: String,
+    /// The kind and name of its value type.
+    pub value_type: String,
+    /// Whether it has once caught up with the members that have it.
+    pub has_synced: bool,
+    /// See [`Status::keys`].
+    pub keys: usize,
+    /// See [`Status::unswept_keys`].
+    pub unswept_keys: usize,
+    /// See [`Status::log_events`].
+    pub log_events: usize,
 }
 
 /// The open documents of a node, and the devices of all its sync servers.
@@ -93,9 +126,11 @@ pub struct PeerStatus {
     pub is_reachable: bool,
     /// Whether the peer is connected but unresponsive, so that requests avoid it.
     pub is_suspected: bool,
-    /// The number of writes that the peer has reported and this node has not received. Always 0 in a
-    /// gossip cluster.
+    /// The number of writes that the peer has reported and this node has not received.
     pub missing_writes: u64,
+    /// How far the peer's clock is ahead of this node's, in milliseconds. A negative number says that it is
+    /// behind. `None` until the peer has reported it, and for a value type that uses no wall clock.
+    pub clock_offset_ms: Option<i64>,
     /// Why the peer is unreachable, or how its value type, settings or cluster differ from this
     /// node's.
     pub trouble: Option<String>,
@@ -109,11 +144,13 @@ impl Status {
         let mut is_catching_up = false;
         let mut counters = Counters::default();
         let mut risk = None;
+        let mut is_clock_behind = false;
         if let Some(mailbox) = service.mailbox() {
             let node = &mailbox.read().node;
             risk = quorum_risk(node);
             for (id, partition) in node.all_partitions() {
                 let status = partition.status();
+                is_clock_behind |= partition.clock_behind_ms().is_some();
                 is_catching_up |= status.is_catching_up;
                 counters = counters.plus(status.counters);
                 // The other fields omit the partitions that the node only copies or leaves.
@@ -122,7 +159,11 @@ impl Status {
                 }
             }
         }
+        let standing = service.notices.standing.borrow().clone();
+        let linked = standing.learned_peers.iter().chain(&standing.watched);
+        let peers: BTreeSet<NodeId> = host.current_peers().iter().chain(linked).copied().collect();
         let peer = |&node: &NodeId| {
+            let mut offsets = partitions.iter().flat_map(|it| &it.clock_offsets);
             let lacks = partitions.iter().flat_map(|partition| &partition.lacks);
             let lacks = lacks.filter(|(from, _)| *from == node);
             let mismatch = service
@@ -134,10 +175,12 @@ impl Status {
                 is_reachable: host.is_reachable(node),
                 is_suspected: host.is_suspected(node),
                 missing_writes: lacks.fold(0, |sum, (_, writes)| sum.saturating_add(*writes)),
+                clock_offset_ms: offsets.find(|(of, _)| *of == node).map(|(_, ms)| *ms),
                 trouble: mismatch.or_else(|| host.trouble(node)),
             }
         };
-        let sync = SyncStatus::of(engine);
+        let controls = host.controls();
+        let collections = engine.collections.all();
         Self {
             node: engine.id(),
             state: engine
@@ -147,7 +190,9 @@ impl Status {
             cluster: host.cluster(),
             outdated: service.outdated.reason(),
             quorum_risk: risk,
-            keys: key_count(engine, sync.is_some()),
+            keys: key_count(service),
+            unswept_keys: unswept_count(service),
+            log_events: partitions.iter().map(|it| it.log_events).sum(),
             tombstones: partitions
                 .iter()
                 .map(|partition| partition.tombstones)
@@ -157,12 +202,27 @@ impl Status {
             fetched_new_bytes: counters.fetched_new_bytes,
             fetched_duplicate_bytes: counters.fetched_duplicate_bytes,
             is_disk_full: host.control().is_some_and(Control::is_disk_full),
-            is_disk_stalled: host.control().and_then(Control::disk_stall).is_some(),
-            is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead)
+            is_disk_stalled: controls.iter().any(|it| it.disk_stall().is_some()),
+            is_clock_ahead: controls.iter().any(Control::is_clock_ahead)
                 || engine.checked_unix_ms().is_err(),
-            peers: host.current_peers().iter().map(peer).collect(),
-            learned_peers: service.notices.standing.borrow().learned_peers.clone(),
-            sync,
+            is_clock_behind,
+            peers: peers.iter().map(peer).collect(),
+            learned_peers: standing.learned_peers,
+            collections: collections.iter().map(|it| it.keys.describe(it)).collect(),
+            sync: SyncStatus::of(engine),
+        }
+    }
+}
+
+impl CollectionStatus {
+    pub(super) fn of<P: Policy>(service: &NodeService<P>, collection: &Collection) -> Self {
+        Self {
+            name: collection.name.clone(),
+            value_type: collection.value_type.clone(),
+            has_synced: collection.has_synced.load(Relaxed),
+            keys: key_count(service),
+            unswept_keys: unswept_count(service),
+            log_events: sum(service, |it| it.replica().log().len()),
         }
     }
 }
@@ -170,12 +230,8 @@ impl Status {
 impl SyncStatus {
     #[cfg(feature = "documents")]
     fn of<P: Policy>(engine: &Engine<P>) -> Option<Self> {
-        use std::any::TypeId;
-        use std::sync::atomic::Ordering::Relaxed;
         let resources = &engine.documents().resources;
-        let holds_documents =
-            TypeId::of::<P>() == TypeId::of::<replica::policies::chunks::Chunks>();
-        holds_documents.then(|| Self {
+        holds_documents::<P>().then(|| Self {
             connections: resources.connections.load(Relaxed),
             open_documents: engine.documents().len(),
             memory_bytes: resources.memory.load(Relaxed),
@@ -204,18 +260,38 @@ pub(super) fn quorum_risk<P: Policy>(node: &replica::protocol::Node<P>) -> Optio
     })
 }
 
+#[cfg(feature = "documents")]
+fn holds_documents<P: Policy>() -> bool {
+    std::any::TypeId::of::<P>() == std::any::TypeId::of::<replica::policies::chunks::Chunks>()
+}
+
+#[cfg(not(feature = "documents"))]
+const fn holds_documents<P: Policy>() -> bool {
+    false
+}
+
+fn unswept_count<P: Policy>(service: &NodeService<P>) -> usize {
+    sum(service, Partition::unswept_count)
+}
+
+/// Adds up a number over the partitions that the node replicates.
+fn sum<P: Policy>(service: &NodeService<P>, count: impl Fn(&Partition<P>) -> usize) -> usize {
+    let machine = service.mailbox().map(Mailbox::read);
+    machine.map_or(0, |it| it.node.partitions().map(|(_, it)| count(it)).sum())
+}
+
 /// Counts the keys with a value. Scans a snapshot of each partition that has keys with deadlines,
 /// or documents, whose deletion markers count as entries.
-fn key_count<P: Policy>(engine: &Engine<P>, holds_documents: bool) -> usize {
-    let Some(mailbox) = engine.service.mailbox() else {
+fn key_count<P: Policy>(service: &NodeService<P>) -> usize {
+    let Some(mailbox) = service.mailbox() else {
         return 0;
     };
     let mut count = 0;
     let mut snapshots = Vec::new();
-    let unix_ms = unix_ms();
+    let unix_ms = service.clock.unix_ms();
     for (_, partition) in mailbox.read().node.partitions() {
         let replica = partition.replica();
-        if holds_documents || partition.expiring_count() + partition.remains_count() > 0 {
+        if holds_documents::<P>() || partition.expiring_count() + partition.remains_count() > 0 {
             snapshots.push(replica.snapshot());
         } else {
             count += replica.map().entry_count() - replica.tombstone_count();
@@ -224,6 +300,6 @@ fn key_count<P: Policy>(engine: &Engine<P>, holds_documents: bool) -> usize {
     let cells = snapshots.iter().flat_map(|map| map.visible());
     count
         + cells
-            .filter(|(_, cell)| has_value::<P>(cell, unix_ms))
+            .filter(|(_, cell)| value_at::<P>(cell, unix_ms).is_some())
             .count()
 }

@@ -8,8 +8,9 @@ use tokio::time::{self, Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::changes::Changes;
+use super::collections::Collections;
 use super::notices::{Event, Notices};
-use crate::host::{Control, Host, LEAVE_INTERVAL};
+use crate::host::{Host, LEAVE_INTERVAL};
 
 /// How long a node that shuts down waits to reply to forwarded requests, and to reach a further
 /// gossip member.
@@ -52,6 +53,7 @@ struct Running {
     host: Arc<Host>,
     changes: Arc<Changes>,
     notices: Arc<Notices>,
+    collections: Arc<Collections>,
     stall_limit: Duration,
     is_durable: bool,
     is_gossip: bool,
@@ -64,6 +66,7 @@ impl Stopper {
     pub(super) fn spawn(
         host: Arc<Host>,
         (changes, notices): (Arc<Changes>, Arc<Notices>),
+        collections: Arc<Collections>,
         config: &Config,
     ) -> Self {
         let requested = CancellationToken::new();
@@ -73,6 +76,7 @@ impl Stopper {
             host,
             changes,
             notices,
+            collections,
             stall_limit: Duration::from_millis(config.request_timeout_ms).max(MIN_STALL_LIMIT),
             is_durable: config.durable,
             is_gossip: config.gossip.is_some(),
@@ -85,6 +89,10 @@ impl Stopper {
             done,
             outcome,
         }
+    }
+
+    pub(super) fn is_requested(&self) -> bool {
+        self.requested.is_cancelled()
     }
 
     /// Stops the node and waits for that, on any runtime. The node stops even if this future is
@@ -107,7 +115,7 @@ impl Running {
         requested.cancelled().await;
         // Gossip members stop dialling one that has left, so its last writes go first.
         let departure = match self.host.control() {
-            Some(control) => self.hand_over(control).await,
+            Some(_) => self.hand_over().await,
             None => Departure::Done,
         };
         self.note(departure);
@@ -116,11 +124,11 @@ impl Running {
     }
 
     /// Waits for as long as a replica that stays makes progress with this node's data.
-    async fn hand_over(&self, control: &Control) -> Departure {
+    async fn hand_over(&self) -> Departure {
         let replies_until = Instant::now() + LEAVE_TIMEOUT;
         let mut search = None;
         loop {
-            let announced = time::timeout(self.stall_limit, control.announce_departure()).await;
+            let announced = time::timeout(self.stall_limit, self.announce_departure()).await;
             let Ok(Some((departure, is_awaited))) = announced else {
                 return Departure::Failed;
             };
@@ -134,6 +142,16 @@ impl Running {
             }
             time::sleep(LEAVE_INTERVAL).await;
         }
+    }
+
+    /// Returns the worst departure among the node's collections, and whether a peer expects a reply.
+    async fn announce_departure(&self) -> Option<(Departure, bool)> {
+        let mut worst = (Departure::Done, false);
+        for control in self.host.controls() {
+            let (departure, is_awaited) = control.announce_departure().await?;
+            worst = (worst.0.max(departure), worst.1 || is_awaited);
+        }
+        Some(worst)
     }
 
     /// Dials further gossip members, and returns whether one of them may still turn out to stay.
@@ -178,7 +196,7 @@ impl Drop for Running {
         // Without its runtime, the node can hand nothing over.
         self.note(Departure::Failed);
         self.host.stop_without_runtime(self.stall_limit);
-        self.changes.local.close();
-        self.changes.cluster.close();
+        self.changes.close();
+        self.collections.all().iter().for_each(|it| it.keys.close());
     }
 }

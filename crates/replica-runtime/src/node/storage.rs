@@ -12,6 +12,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::StartError;
+use super::collections::is_of_collection;
 use super::identity::Identity;
 use crate::cluster::{ClusterId, Invitation, Offer, StoreTerms};
 use crate::host::{Batches, BeginError, Build, Disk, Home, Origin, Source};
@@ -180,7 +181,7 @@ impl Home for StorageHome {
         let partitions = RefCell::new(
             self.storage
                 .as_deref()
-                .map(split)
+                .map(|it| split(it, |id| !is_of_collection(id)))
                 .transpose()?
                 .unwrap_or_default(),
         );
@@ -208,6 +209,19 @@ impl Disk for StorageDisk {
     fn waits(&self) -> bool {
         self.0.is_some()
     }
+
+    fn read_partition(
+        &self,
+        partition: PartitionId,
+    ) -> Result<Option<Box<dyn Storage>>, StorageError> {
+        let read = self
+            .0
+            .as_deref()
+            .map(|it| split(it, |id| id == partition))
+            .transpose()?;
+        let stored = read.and_then(|mut it| it.remove(&partition));
+        Ok(stored.map(|it| Box::new(it) as Box<dyn Storage>))
+    }
 }
 
 /// Returns the record, or `None` if the storage is empty.
@@ -227,8 +241,11 @@ fn read_record(storage: &dyn Storage) -> Result<Option<Record>, StorageError> {
     }
 }
 
-/// Reads the storage once, and returns a copy of each partition.
-fn split(storage: &dyn Storage) -> Result<BTreeMap<PartitionId, MemoryStorage>, StorageError> {
+/// Reads the storage once, and returns a copy of each partition that `is_wanted`.
+fn split(
+    storage: &dyn Storage,
+    is_wanted: impl Fn(PartitionId) -> bool,
+) -> Result<BTreeMap<PartitionId, MemoryStorage>, StorageError> {
     let mut partitions = BTreeMap::<_, MemoryStorage>::new();
     for table in Table::ALL {
         storage.scan(table, &mut |key, value| {
@@ -238,9 +255,13 @@ fn split(storage: &dyn Storage) -> Result<BTreeMap<PartitionId, MemoryStorage>, 
             let (id, key) = key
                 .split_first_chunk()
                 .ok_or_else(|| unusable("a key has no partition ID"))?;
+            let id = PartitionId(u32::from_be_bytes(*id));
+            if !is_wanted(id) {
+                return Ok(());
+            }
             let changes = vec![(table, key.to_vec(), Some(value.to_vec()))];
             partitions
-                .entry(PartitionId(u32::from_be_bytes(*id)))
+                .entry(id)
                 .or_default()
                 .commit(&WriteBatch { changes })
         })?;

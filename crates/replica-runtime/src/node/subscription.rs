@@ -30,8 +30,7 @@ type Item = Result<Bytes, SubscriptionError>;
 /// stream reports the change once for each replica that receives it.
 ///
 /// A key may be reported although its value is unchanged. A node that recovers or gains a partition
-/// reports the keys that it fetched. A key that expires is reported when its value is removed, shortly
-/// after its deadline.
+/// reports the keys that it fetched. A key that expires is reported shortly after its deadline.
 ///
 /// Writers never wait for a subscriber. Whenever the stream may have missed changes, it yields an
 /// error and then continues. It ends when the node stops.
@@ -55,6 +54,11 @@ impl Subscription {
     /// Waits for the next item of the stream. This method is cancel-safe.
     pub async fn recv(&mut self) -> Option<Result<Bytes, SubscriptionError>> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+
+    /// Takes the items that are queued.
+    pub(super) fn take_queued(&mut self) -> impl Iterator<Item = Item> {
+        (0..self.keys.len()).map_while(|_| self.keys.try_recv().ok())
     }
 
     /// Drops the queued items, and returns whether there were any.

@@ -1,13 +1,13 @@
 //! Causal values that are changed by operations, replicate as deltas and can expire.
 
 use crdt::causal::Clear;
-use replica::policies::expiring::{Condition, ExpiringValue, KeyStep, Reply, Step, Ttl};
+use replica::policies::expiring::{Condition, Expiring, ExpiringValue, KeyStep, Reply, Step, Ttl};
 use replica::{CausalWrite, Policy as _};
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::expire_after;
-use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
+use crate::node::{Builder, Call, Error, Node, Readable, Value, key as to_key};
 
 /// Stores a causal CRDT under each key. Clients change it by sending operations of type `W`. Values
 /// can expire.
@@ -18,7 +18,7 @@ use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 /// [`Causal`](crdt::Causal) value. In return, operations and values use a compact encoding without
 /// field names, so the stored type cannot gain fields.
 ///
-/// [`Expiring`](replica::policies::expiring::Expiring) has the rules for concurrent deadlines and
+/// [`Expiring`] has the rules for concurrent deadlines and
 /// for clock skew.
 ///
 /// ```
@@ -66,6 +66,14 @@ impl<W: CausalWrite<Store: Clear>> Value for Edits<W> {
 
     fn preset(builder: Builder) -> Builder {
         builder.configure(super::enforce_cell_limit)
+    }
+}
+
+impl<W: CausalWrite<Store: Clear>> Readable for Edits<W> {
+    type Item = W::Store;
+
+    fn read(cell: &Expiring<W::Store>) -> Result<Option<W::Store>, Error> {
+        Ok(Some(cell.store.clone()))
     }
 }
 

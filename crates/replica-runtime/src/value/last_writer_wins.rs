@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use replica::api::{Floor, LwwWrite};
 use replica::policies::expiring::Ttl;
-use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
+use replica::policies::register::{Expiry, Register, RegisterCell, RegisterWrite, Step};
 use replica::{Command, Outcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,7 +14,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::{decode, encode_checked, ttl_ms};
-use crate::node::{Call, Context, Error, Node, Value, key as to_key};
+use crate::node::{Call, Context, Error, Node, Readable, Value, key as to_key};
 
 /// Stores one value of any serde type `T` under each key. The write with the highest timestamp wins.
 ///
@@ -43,10 +43,18 @@ impl<T: Serialize + DeserializeOwned + 'static> Value for LastWriterWins<T> {
     }
 }
 
+impl<T: Serialize + DeserializeOwned + 'static> Readable for LastWriterWins<T> {
+    type Item = T;
+
+    fn read(cell: &RegisterCell) -> Result<Option<T>, Error> {
+        cell.value().map(decode).transpose()
+    }
+}
+
 impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
     /// Reads the value of a key. Returns `None` if the key is absent, deleted or expired.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<T>> {
-        self.read_cell(key, |cell| cell.value().map(decode).transpose())
+        self.read_cell(key, |cell| LastWriterWins::read(&cell))
     }
 
     /// Writes the value of a key, and removes its deadline.

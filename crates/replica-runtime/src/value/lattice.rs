@@ -10,13 +10,13 @@ mod state;
 use bytes::Bytes;
 use crdt::causal::{CausalContext, DotStore};
 use crdt::{Causal, CausalReplica, Edit, Lattice, ObjectId, ReplicaId};
-use replica::{CausalValue, RequestError};
+use replica::{CausalValue, Policy, RequestError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 use crate::node::updates::{Draft, Turn, update};
-use crate::node::{Call, Context, Error, Node, Value, key as to_key, timed_out};
+use crate::node::{Call, Context, Error, Node, Readable, Value, key as to_key, timed_out};
 use crate::system::random;
 use state::{LatticeWrite, Plan, Read};
 
@@ -28,6 +28,14 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Value for L {
 
     fn name() -> &'static str {
         std::any::type_name::<L>()
+    }
+}
+
+impl<L: Lattice + Serialize + DeserializeOwned + 'static> Readable for L {
+    type Item = L;
+
+    fn read(cell: &<LatticePolicy as Policy>::Cell) -> Result<Option<L>, Error> {
+        state::value(cell)
     }
 }
 

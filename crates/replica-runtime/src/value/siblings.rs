@@ -1,6 +1,7 @@
 //! Serde values of which all concurrent writes are kept.
 
 use bytes::Bytes;
+use crdt::MvCell;
 use replica::api::{Floor, SiblingWrite};
 use replica::{Command, MultiValue};
 use serde::de::DeserializeOwned;
@@ -9,7 +10,7 @@ use std::marker::PhantomData;
 
 use super::fields::check_kept;
 use super::{decode, encode, encode_checked};
-use crate::node::{Call, Context, Error, Node, Value, key as to_key};
+use crate::node::{Call, Context, Error, Node, Readable, Value, key as to_key};
 
 /// Stores values of any serde type `T`, and keeps all that were written concurrently to a key.
 ///
@@ -36,6 +37,17 @@ impl<T: Serialize + DeserializeOwned + 'static> Value for Siblings<T> {
 
     fn name() -> &'static str {
         std::any::type_name::<T>()
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> Readable for Siblings<T> {
+    type Item = Vec<T>;
+
+    fn read(cell: &MvCell<Bytes>) -> Result<Option<Vec<T>>, Error> {
+        cell.values()
+            .map(decode)
+            .collect::<Result<_, _>>()
+            .map(Some)
     }
 }
 

@@ -4,7 +4,7 @@ mod batch;
 mod scan;
 
 use bytes::Bytes;
-use replica::policies::expiring::{Condition, KeyStep, Ttl};
+use replica::policies::expiring::{Condition, Expiring, KeyStep, Ttl};
 use replica::policies::table::{self, Reply, Step};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,7 +15,7 @@ pub use batch::Batch;
 pub use scan::{Page, Pages, Scan};
 
 use super::{decode, expire_after};
-use crate::node::{Call, Error, Node, Value, key as to_key};
+use crate::node::{Call, Error, Node, Readable, Value, key as to_key};
 
 /// Stores values of any serde type `T` under two-part keys.
 ///
@@ -78,6 +78,19 @@ impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Value for Table<K, T
 
     fn name() -> &'static str {
         std::any::type_name::<(K, T)>()
+    }
+}
+
+impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Readable for Table<K, T> {
+    type Item = Vec<(K, T)>;
+
+    fn read(cell: &Expiring<table::FieldMap>) -> Result<Option<Vec<(K, T)>>, Error> {
+        let entries = cell.store.iter().map(|(key, value)| {
+            let key = K::from_bytes(key)
+                .ok_or_else(|| Error::Decode("a sort key has another type".into()))?;
+            Ok((key, decode(&value)?))
+        });
+        entries.collect::<Result<_, _>>().map(Some)
     }
 }
 

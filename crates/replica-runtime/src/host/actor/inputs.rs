@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use super::{Actor, deadline};
 use crate::host::mailbox::Weighed;
 use crate::host::{Flush, Keyspace, Machine};
-use crate::system::now;
 
 /// The most inputs in one batch, so that the first of them does not wait indefinitely.
 const BATCH_INPUTS: usize = 1 << 12;
@@ -46,7 +45,7 @@ impl<M: Machine> Actor<M> {
         let mut inputs = 0;
         let mut bytes = 0;
         loop {
-            let now = now(self.started);
+            let now = self.now();
             let mut machine = shared.write();
             let mut is_last = false;
             for _ in 0..LOCKED_INPUTS {

@@ -17,6 +17,7 @@ use crate::cluster::{ClusterId, ConflictPolicy, Invitation, JoinError, StoreTerm
 use crate::host::{BeginError, Home, Host, NodeState};
 use crate::net::tcp::{self, TcpTransport, TransportLimits, TransportOptions};
 use crate::net::{Handler, listen};
+use crate::node::collections::Collections;
 use crate::node::defaults::{Defaults, timestamped_read_quorum};
 use crate::node::engine::DRIFT_BOUND_MS;
 use crate::node::identity::{Identity, without_paths};
@@ -26,6 +27,7 @@ use crate::node::service::NodeService;
 use crate::node::stopper::Stopper;
 use crate::node::writers::Writers;
 use crate::node::{Engine, Node, StartError, Value, horizon};
+use crate::system::milliseconds;
 
 /// The time between checksum comparisons of the replicas, in milliseconds.
 const AUDIT_INTERVAL_MS: u64 = 600_000;
@@ -66,7 +68,9 @@ impl Builder {
         } = self.prepare::<V>().await?;
         let is_member = home.cluster().is_some();
         let defaults = self.defaults(&config);
-        let service = Arc::new(NodeService::new(config.clone(), identity, defaults));
+        let collections = Arc::new(Collections::new(config.clone(), identity.clone()));
+        let service = NodeService::new(config.clone(), identity, defaults);
+        let service = Arc::new(service.with(self.clock.clone(), Arc::clone(&collections)));
         if is_member {
             service.fix_terms();
         }
@@ -81,12 +85,14 @@ impl Builder {
         let tombstone_age = self.tombstone_age.filter(|_| is_timestamped);
         let host = Host::new(self.node, peers, detector, home, service.clone());
         let engine = Engine {
-            clock: SharedHybridClock::new(clock),
-            stopper: Stopper::spawn(
+            clock: Arc::new(SharedHybridClock::new(clock)),
+            stopper: Arc::new(Stopper::spawn(
                 Arc::clone(&host),
                 (Arc::clone(&service.changes), Arc::clone(&service.notices)),
+                Arc::clone(&collections),
                 &config,
-            ),
+            )),
+            collections,
             host,
             writers: Writers::new(config.placement()),
             drops_unknown_fields: self.drops_unknown_fields,
@@ -265,12 +271,10 @@ impl Builder {
         // The list includes this node, because an empty list would mean all nodes.
         config.gossip = self.fanout.map(|fanout| Gossip { fanout, peers: ids });
         config.audit_interval_ms = AUDIT_INTERVAL_MS;
-        // A hybrid clock also makes a node reject writes while its clock is far ahead.
-        if uses_time {
-            config.clock = ClockKind::Hybrid {
-                drift_bound_ms: DRIFT_BOUND_MS,
-            };
-        }
+        config.clock = default_clock(uses_time);
+        config.tombstone_grace_ms = self
+            .tombstone_age
+            .map_or(config.tombstone_grace_ms, milliseconds);
         if let Some(replicas) = self.replication_factor.filter(|it| *it != nodes) {
             config = config.with_owners(replicas);
             config.partitions = nodes * PARTITIONS_PER_NODE;
@@ -296,6 +300,23 @@ impl Builder {
             durable: !matches!(self.place, Place::Memory),
             ..config
         }
+    }
+
+    /// Returns the configuration of a collection of type `V` on a gossip node with the configuration
+    /// `node`, or `None` if `V` needs other nodes.
+    pub(in crate::node) fn collection_config<V: Value>(node: &Config) -> Option<Config> {
+        let preset = V::preset(Self::new(node.node));
+        let mut config = node.clone();
+        let uses_time = V::Policy::BY_TIME || V::Policy::EXPIRES;
+        if !(uses_time && matches!(config.clock, ClockKind::Hybrid { .. })) {
+            config.clock = default_clock(uses_time);
+        }
+        // The members that have the collection become its peers.
+        config.gossip.as_mut()?.peers = vec![node.node];
+        for change in preset.configure {
+            change(&mut config);
+        }
+        (preset.needs_number.is_none() && config.clock != ClockKind::Caller).then_some(config)
     }
 
     /// Returns whether the number of partitions yields to that of an existing cluster.
@@ -336,6 +357,10 @@ impl Builder {
         if config.clock == ClockKind::Caller && !by_time {
             return Err(replica::ConfigError::TimestampsDecideNothing.into());
         }
+        let purges_by_age = config.gossip.is_some() != (config.clock == ClockKind::Caller);
+        if self.tombstone_age.is_some() && !purges_by_age {
+            return Err(StartError::NoPurgeByAge);
+        }
         Ok(())
     }
 
@@ -352,10 +377,15 @@ impl Builder {
             }
             None => {
                 let seeds = self.seeds.take();
+                let is_founder = self.is_founder;
                 let tcp = self.start_tcp(handler, &engine.config).await?;
                 if let Some(names) = seeds {
                     let finder = tcp.finder();
-                    engine.service.notices.set_seeds(Seeds { names, finder });
+                    engine.service.notices.set_seeds(Seeds {
+                        names,
+                        finder,
+                        is_founder,
+                    });
                 }
                 Arc::new(tcp)
             }
@@ -440,6 +470,16 @@ async fn start_host(
         }
     });
     Ok(())
+}
+
+/// A hybrid clock also makes a node reject writes while its clock is far ahead.
+const fn default_clock(uses_time: bool) -> ClockKind {
+    let drift_bound_ms = DRIFT_BOUND_MS;
+    if uses_time {
+        ClockKind::Hybrid { drift_bound_ms }
+    } else {
+        ClockKind::Lamport
+    }
 }
 
 const fn conflict_policy(by_time: bool, clock: ClockKind) -> ConflictPolicy {

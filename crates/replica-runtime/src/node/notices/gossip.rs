@@ -9,8 +9,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Outbox;
 use super::seeds::Asking;
+use super::sharing::Sharing;
+use super::{Outbox, Profiles};
 use crate::cluster::Seed;
 use crate::host::{Control, Host, Signal};
 use crate::net::tcp::SeedError;
@@ -24,6 +25,9 @@ pub(super) const TICK: Duration = Duration::from_millis(TICK_MS);
 /// The ticks after which the transport gets an unchanged list of peers again. It then frees those
 /// whose connections have closed.
 const RELIST_TICKS: u64 = 50;
+
+/// The ticks between two comparisons of the collections with a peer's.
+const PROBE_TICKS: u64 = 5;
 
 /// The ticks in which another seed can accept a node that one has refused.
 const REFUSAL_TICKS: u64 = 30;
@@ -47,7 +51,11 @@ pub(in crate::node) struct Standing {
     pub(in crate::node) new_id: Option<NodeId>,
     /// The linked peers that the configuration does not list.
     pub(in crate::node) learned_peers: Vec<NodeId>,
+    /// The members to which the node wants a link.
+    pub(in crate::node) watched: Vec<NodeId>,
     pub(in crate::node) has_synced: bool,
+    /// Whether the node has synced, and has the profiles of all members.
+    pub(in crate::node) knows_members: bool,
     /// Whether every seed has replied, and is this node.
     pub(in crate::node) is_only_seed: bool,
     /// Why the node cannot replicate with its latest seed, while it has no other peer.
@@ -57,6 +65,13 @@ pub(in crate::node) struct Standing {
     /// A seed that keeps replying, and why no link to it opens, while the node has no peer.
     pub(in crate::node) obstacle: Option<(NodeId, String)>,
 }
+
+/// The channels through which the handles learn the standing, the members and their profiles.
+type Shown = (
+    watch::Sender<Standing>,
+    watch::Sender<Arc<Roster>>,
+    watch::Sender<Profiles>,
+);
 
 /// The refusals of seeds since another node last accepted this one.
 struct Refusal {
@@ -70,6 +85,7 @@ pub(super) struct Gossip {
     members: Members,
     local: Box<dyn Local>,
     control: Control,
+    pub(super) sharing: Sharing,
     /// The means to ask the seeds and to take another ID, on a node without a number.
     seeds: Option<Asking>,
     latest_seed: Option<NodeId>,
@@ -82,6 +98,8 @@ pub(super) struct Gossip {
     /// What the transport was last told to dial, and what the handle was last told.
     dialled: Vec<(NodeId, Option<String>)>,
     revision: Option<u64>,
+    profile_revision: Option<u64>,
+    profiles: watch::Sender<Profiles>,
     standing: watch::Sender<Standing>,
     roster: watch::Sender<Arc<Roster>>,
     started: Instant,
@@ -91,9 +109,9 @@ pub(super) struct Gossip {
 impl Gossip {
     pub(super) fn new(
         host: &Host,
-        (local, control): (Box<dyn Local>, Control),
+        (local, control, sharing): (Box<dyn Local>, Control, Sharing),
         seeds: Option<Asking>,
-        (standing, roster): (watch::Sender<Standing>, watch::Sender<Arc<Roster>>),
+        (standing, roster, profiles): Shown,
     ) -> Self {
         let own = host.node();
         let mut members = Members::new(own, host.address_of(own), unix_ms(), random());
@@ -102,7 +120,13 @@ impl Gossip {
         if host.peers().is_empty() && names == 0 {
             members.handle_contact(own, None, 0);
         }
+        if seeds.as_ref().is_some_and(|it| it.seeds.is_founder) {
+            members.set_synced();
+        }
         let mut gossip = Self {
+            sharing,
+            profiles,
+            profile_revision: None,
             members,
             local,
             control,
@@ -126,6 +150,11 @@ impl Gossip {
         self.ticks += 1;
         self.follow_address(host);
         self.follow_links(host, outbox);
+        let is_probing = self.ticks.is_multiple_of(PROBE_TICKS);
+        if is_probing {
+            self.sharing.probe(outbox);
+        }
+        self.share(is_probing, outbox);
         self.members
             .handle_tick(milliseconds(self.started.elapsed()), &|| {
                 self.local.events()
@@ -141,6 +170,24 @@ impl Gossip {
         outbox.flush(&mut self.members, true);
         self.dial(host);
         self.publish(host);
+    }
+
+    /// Brings the collections and this node's profile up to date, and shows the members' profiles.
+    pub(super) fn share(&mut self, may_repeat: bool, outbox: &Outbox) {
+        self.sharing.follow(&self.members, may_repeat, outbox);
+        self.members.set_profile(self.sharing.collections.profile());
+        self.publish_profiles();
+    }
+
+    fn publish_profiles(&mut self) {
+        if self
+            .profile_revision
+            .replace(self.members.profile_revision())
+            != self.profile_revision
+        {
+            let profiles = self.members.profiles().map(|(id, it)| (id, Arc::clone(it)));
+            self.profiles.send_replace(Arc::new(profiles.collect()));
+        }
     }
 
     /// Starts afresh with a peer that has just connected, and may have restarted.
@@ -300,25 +347,34 @@ impl Gossip {
                 .linked()
                 .filter(|it| !host.peers().contains(it))
                 .collect(),
+            watched: self.members.watched().collect(),
             has_synced: self.members.has_synced(),
+            knows_members: self.members.has_synced() && self.members.knows_all_profiles(),
             is_only_seed: self.members.is_only_seed()
                 && !self.seeds.as_ref().is_some_and(Asking::has_trouble),
             mismatch: seed.and_then(|seed| Some((seed, self.local.mismatch(seed)?))),
         };
+        self.publish_roster();
+        self.publish_profiles();
         if *self.standing.borrow() != standing {
             self.standing.send_replace(standing);
         }
+    }
 
-        if self.revision.replace(self.members.revision()) != self.revision {
-            let members = self.members.members();
-            // An ID that this node has given up belongs to a node that has not failed.
-            let roster = Arc::new(Roster {
-                addresses: members.map(|(id, it)| (id, it.map(Into::into))).collect(),
-                departed: Some(self.members.departed().chain(self.given_up).collect()),
-            });
-            let before = self.roster.send_replace(Arc::clone(&roster));
-            roster.events_since(&before).for_each(|event| log(&event));
+    fn publish_roster(&mut self) {
+        if self.revision.replace(self.members.revision()) == self.revision {
+            return;
         }
+        let members = self.members.members();
+        // An ID that this node has given up belongs to a node that has not failed.
+        let roster = Arc::new(Roster {
+            addresses: members.map(|(id, it)| (id, it.map(Into::into))).collect(),
+            departed: Some(self.members.departed().chain(self.given_up).collect()),
+        });
+        let rank = roster.addresses.range(..self.members.own()).count();
+        self.control.send(Signal::SweepRank(rank as u32));
+        let before = self.roster.send_replace(Arc::clone(&roster));
+        roster.events_since(&before).for_each(|event| log(&event));
     }
 }
 

@@ -11,6 +11,8 @@ use crate::system::random;
 
 /// The seeds of a node without a number.
 pub(in crate::node) struct Seeds {
+    /// Whether the node is known to be the first of its cluster.
+    pub(in crate::node) is_founder: bool,
     pub(in crate::node) names: Vec<String>,
     pub(in crate::node) finder: Finder,
 }

@@ -1,7 +1,11 @@
 //! Gossip nodes with numbers.
 
+mod collections;
+mod member_state;
 mod members;
 mod network;
+mod status;
+mod watch;
 
 use replica_runtime::Node;
 use replica_runtime::stores::Gossip;

@@ -1,0 +1,100 @@
+//! One store for several event loops, each of which has a single partition.
+
+use replica::api::PartitionId;
+use replica::storage::{Storage, StorageError};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use super::{Batches, Disk};
+use crate::disk::{Room, StoreReader};
+use crate::system::lock;
+
+struct Shared {
+    disk: Mutex<Box<dyn Disk>>,
+    interval: Option<Duration>,
+    /// Whether a commit can block at all.
+    is_durable: bool,
+}
+
+/// A share of a store, which commits all changes to one partition. The last share closes the store.
+pub(crate) struct SharedDisk {
+    shared: Arc<Shared>,
+    partition: PartitionId,
+}
+
+/// Creates further shares of a store for as long as one exists.
+pub(crate) struct DiskShares(Weak<Shared>);
+
+impl SharedDisk {
+    /// Returns the share for partition 0, and the source of the others.
+    pub(crate) fn new(disk: Box<dyn Disk>, is_durable: bool) -> (Self, DiskShares) {
+        let shared = Arc::new(Shared {
+            interval: disk.interval(),
+            disk: Mutex::new(disk),
+            is_durable,
+        });
+        let shares = DiskShares(Arc::downgrade(&shared));
+        let partition = PartitionId(0);
+        (Self { shared, partition }, shares)
+    }
+
+    /// Returns the stored data of this share's partition. This may block.
+    pub(crate) fn read(&self) -> Result<Option<Box<dyn Storage>>, StorageError> {
+        lock(&self.shared.disk).read_partition(self.partition)
+    }
+
+    fn redirect(&self, mut batches: Batches) -> Batches {
+        for (_, partition, _) in &mut batches {
+            *partition = self.partition;
+        }
+        batches
+    }
+}
+
+impl DiskShares {
+    pub(crate) fn share(&self, partition: PartitionId) -> Option<SharedDisk> {
+        let shared = self.0.upgrade()?;
+        Some(SharedDisk { shared, partition })
+    }
+}
+
+impl Disk for SharedDisk {
+    fn commit(&mut self, batches: Batches) -> Result<(), StorageError> {
+        lock(&self.shared.disk).commit(self.redirect(batches))
+    }
+
+    fn handle_up(&mut self) {
+        lock(&self.shared.disk).handle_up();
+    }
+
+    fn waits(&self) -> bool {
+        // Another share may be waiting for the disk.
+        self.shared.is_durable
+            && self
+                .shared
+                .disk
+                .try_lock()
+                .map_or(true, |disk| disk.waits())
+    }
+
+    fn room(&self) -> Room {
+        lock(&self.shared.disk).room()
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.shared.interval
+    }
+
+    fn sync_soon(&mut self, batches: Batches) -> Result<(), StorageError> {
+        lock(&self.shared.disk).sync_soon(self.redirect(batches))
+    }
+
+    fn reader(&self) -> Option<StoreReader> {
+        lock(&self.shared.disk).reader()
+    }
+
+    fn close(self: Box<Self>) -> Result<(), StorageError> {
+        let last = Arc::into_inner(self.shared).and_then(|it| it.disk.into_inner().ok());
+        last.map_or(Ok(()), Disk::close)
+    }
+}
