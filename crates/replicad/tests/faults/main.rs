@@ -73,8 +73,9 @@ use stores::{
     host_with_a_bridge_publishes_the_address_that_remote_nodes_reach,
     node_behind_a_firewall_learns_why_it_cannot_sync,
     overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
-    seed_behind_nat_is_reached_where_it_has_replied, slow_node_fails_no_request_through_the_others,
-    slow_writer_of_a_busy_key_completes_its_writes,
+    seed_behind_nat_is_reached_where_it_has_replied,
+    service_keeps_its_state_through_deploys_kills_partitions_and_a_wrong_clock,
+    slow_node_fails_no_request_through_the_others, slow_writer_of_a_busy_key_completes_its_writes,
     small_requests_succeed_soon_after_the_links_narrow,
     small_writes_succeed_beside_an_overload_with_larger_ones, stores,
     upgrade_of_stores_loses_nothing, writes_survive_a_shutdown_behind_a_slow_link,
@@ -148,6 +149,7 @@ const LONG: &[(&str, fn())] = tests![
     node_behind_a_firewall_learns_why_it_cannot_sync,
     seed_behind_nat_is_reached_where_it_has_replied,
     wrong_clock_stops_timestamps_that_would_hide_later_writes,
+    service_keeps_its_state_through_deploys_kills_partitions_and_a_wrong_clock,
 ];
 
 /// These tests set the clocks of nodes.

@@ -20,6 +20,7 @@ mod network;
 mod process;
 mod progress;
 mod random;
+mod service;
 mod shape;
 mod slowness;
 mod timestamps;
@@ -56,6 +57,7 @@ pub(crate) use progress::{
     slow_node_fails_no_request_through_the_others,
 };
 pub(crate) use random::stores;
+pub(crate) use service::service_keeps_its_state_through_deploys_kills_partitions_and_a_wrong_clock;
 pub(crate) use timestamps::wrong_clock_stops_timestamps_that_would_hide_later_writes;
 pub(crate) use upgrade::upgrade_of_stores_loses_nothing;
 
