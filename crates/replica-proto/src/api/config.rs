@@ -166,8 +166,9 @@ pub struct Config {
     /// How long a gossip node keeps a tombstone or an expired value, in milliseconds. The default is
     /// an hour.
     ///
-    /// No write that a delete has replaced returns after that time. But a concurrent write with a lower
-    /// timestamp takes effect if it arrives only then.
+    /// No write that a delete has replaced returns after that time, unless the deleting node has crashed
+    /// before a peer could synchronise with it. A concurrent write with a lower timestamp takes effect if
+    /// it arrives only after that time.
     #[doc(alias = "gc_grace_seconds")]
     pub tombstone_grace_ms: u64,
     /// The maximum number of key ranges that have an *exception*: causal context in addition to the

@@ -34,11 +34,12 @@ pub use write::RegisterWrite;
 /// | deadline change and a newer put or delete | the put or delete wins, with its own deadline |
 /// | expiry and a newer put | the put wins |
 /// | two deadline changes | the later deadline wins; no deadline is the latest |
-/// | deadline change and expiry | the key is removed |
+/// | deadline change and expiry | the key is removed; under gossip, the change wins |
 /// | two conditional puts, conditional deletes or increments | one sees the result of the other |
 ///
 /// **Deadlines.** A deadline is a time in milliseconds since the Unix epoch. From that time on, the
-/// key counts as absent, and a replica soon replaces the value with a tombstone.
+/// key counts as absent, and a replica soon replaces the value with a tombstone. A gossip node removes
+/// it after the grace period instead.
 ///
 /// A deadline change *amends* the entry: it keeps the timestamp and the value, and raises the
 /// entry's revision. It can therefore neither overwrite a newer value nor restore a deleted one. A

@@ -1,14 +1,15 @@
 //! What gossip nodes forget, and what that and a large counter cost.
 
+mod clocks;
 mod mesh;
 mod random;
 
 use bytes::Bytes;
-use replica::crdt::{Edit, TotalWinsCounter};
+use replica::crdt::{Edit, ResettableCounter, TotalWinsCounter};
 use replica::policies::expiring::{self, Condition, Expiring, ExpiringValue, KeyStep, Operation};
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
 use replica::storage::MemoryStorage;
-use replica::{CausalWrite, ClockKind, Command, Lww, Policy, RequestError};
+use replica::{CausalWrite, ClockKind, Command, Lww, Policy};
 
 use crate::sample;
 use mesh::{HOUR_MS, Mesh, STEP_MS, config};
@@ -31,13 +32,30 @@ impl CausalWrite for Hit {
     }
 }
 
+/// A write to a counter whose reset leaves remains.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+struct Vote;
+
+impl CausalWrite for Vote {
+    type Store = ResettableCounter;
+
+    fn apply(&self, votes: &mut Edit<'_, ResettableCounter>) -> bool {
+        votes.add(1);
+        true
+    }
+
+    fn size(&self) -> usize {
+        0
+    }
+}
+
 fn hit(key: Bytes, ttl_ms: u64) -> Command<Operation<Hit>> {
     let window = KeyStep::Expire(expiring::Expiry::AfterMs(ttl_ms), Condition::IfUnset);
     Operation::from_iter([expiring::Step::Apply(Hit), expiring::Step::Key(window)])
         .into_command(key)
 }
 
-fn clear(key: Bytes) -> Command<Operation<Hit>> {
+fn clear<W: CausalWrite>(key: Bytes) -> Command<Operation<W>> {
     Operation::from(expiring::Step::Key(KeyStep::Delete)).into_command(key)
 }
 
@@ -118,55 +136,10 @@ fn deleted_and_expired_keys_leave_nothing() {
 fn deleted_and_expired_counters_leave_nothing() {
     let hybrid = config(0).clock;
     assert_keys_leave_nothing::<ExpiringValue<Hit>>(hybrid, |key| vec![hit(key, 500)]);
-    assert_keys_leave_nothing::<ExpiringValue<Hit>>(hybrid, |key| {
-        vec![hit(key.clone(), HOUR_MS), clear(key)]
+    assert_keys_leave_nothing::<ExpiringValue<Vote>>(hybrid, |key| {
+        let vote = Operation::from(expiring::Step::Apply(Vote));
+        vec![vote.into_command(key.clone()), clear(key)]
     });
-}
-
-/// G2. The node with the wrong clock has the lowest ID, and so would sweep first.
-#[test]
-fn node_with_a_wrong_clock_removes_no_session_and_reports_its_clock() {
-    for (peers, hours) in [(1, 1), (3, 1), (3, 24 * 365), (3, -1)] {
-        let mut mesh = Mesh::<Register>::new(0, peers + 1, config(GRACE_MS));
-        mesh.stop(1);
-        for number in 0..100 {
-            mesh.request(2, session(key(number), HOUR_MS / 2))
-                .expect("the node serves");
-        }
-        mesh.start(1, MemoryStorage::default(), hours * HOUR_MS.cast_signed());
-        mesh.run(5 * GRACE_MS);
-        mesh.settle(5_000, |it| it.status().entries == 100);
-        assert!(mesh.read(2, &key(7)).is_ok_and(|it| it.value().is_some()));
-        let refusal = mesh.request(1, session(key(100), 1_000)).err();
-        match (peers, hours) {
-            // Of two nodes, neither can tell which clock is wrong.
-            (1, _) => assert_eq!(refusal, None),
-            (_, 1..) => assert!(
-                matches!(refusal, Some(RequestError::ClockAhead { .. })),
-                "{refusal:?}"
-            ),
-            _ => assert!(
-                matches!(refusal, Some(RequestError::ClockBehind { .. })),
-                "{refusal:?}"
-            ),
-        }
-    }
-}
-
-/// G2.
-#[test]
-fn skew_within_the_drift_bound_hides_nothing_from_the_other_nodes() {
-    let mut mesh = Mesh::<Register>::new(0, 3, config(HOUR_MS));
-    mesh.start(1, MemoryStorage::default(), 59_000);
-    for number in 0..20 {
-        mesh.request(2, session(key(number), 20_000))
-            .expect("the node serves");
-        mesh.run(3_000);
-        assert!(
-            mesh.read(3, &key(number))
-                .is_ok_and(|it| it.value().is_some())
-        );
-    }
 }
 
 /// G3.
@@ -229,6 +202,36 @@ fn overwritten_writes_leave_the_log() {
         mesh.start(3, MemoryStorage::default(), 0);
         mesh.settle(3_000, |it| it.status().entries == keys as usize);
     }
+}
+
+/// A transfer leaves its events out of the log, so the next node to ask for them may want one too.
+#[test]
+fn node_that_joins_after_a_trim_starts_no_chain_of_transfers() {
+    let nodes = 40;
+    let mut mesh = Mesh::<Lww>::new(0, nodes, config(HOUR_MS));
+    let write_for = |mesh: &mut Mesh<Lww>, ms: u64| {
+        for number in 0..(ms / STEP_MS * 5) as u32 {
+            let write = Command::put(key(number % 100), key(number));
+            mesh.request(1 + number % nodes, write)
+                .expect("the node serves");
+            if number % 5 == 4 {
+                mesh.run(STEP_MS);
+            }
+        }
+        let counts = mesh
+            .ids()
+            .into_iter()
+            .map(|id| mesh.partition(id).status().counters);
+        counts.map(|it| it.transfer_chunks).sum::<u64>()
+    };
+    assert_eq!(write_for(&mut mesh, 62_000), 0);
+    for id in 1..=5 {
+        mesh.start(nodes + id, MemoryStorage::default(), 0);
+        write_for(&mut mesh, 1_000);
+    }
+    let joined = write_for(&mut mesh, 5_000);
+    assert!(joined >= 5, "the new nodes have needed transfers");
+    assert_eq!(write_for(&mut mesh, 5_000), joined);
 }
 
 #[test]

@@ -133,8 +133,9 @@ impl AntiEntropy {
     ///
     /// That is so after two truncated replies in a row from one peer, because all other peers were
     /// asked in between. A node outside the rotation is not asked again, so one reply suffices.
-    /// One also suffices to resume a transfer that has lost its source, and for a gossip node with few
-    /// keys, to which a transfer repeats little.
+    /// One also suffices to resume a transfer that has lost its source, and for a gossip node that
+    /// joins with few keys. Other gossip nodes must not hurry: a transfer logs no events, so it can
+    /// cause the next truncated reply.
     pub(super) fn note_extent<P: Policy>(
         &mut self,
         cx: &Context<P>,
@@ -149,9 +150,9 @@ impl AntiEntropy {
             self.truncations.remove(&from);
             return false;
         }
-        let has_few =
-            cx.is_gossip() && cx.local.replica().map().entry_count() < cx.config.chunk_keys / 8;
-        if !cx.peers().contains(from) || cx.fetcher.has_transfer() || has_few {
+        let is_new = cx.fetcher.is_joining()
+            && cx.local.replica().map().entry_count() < cx.config.chunk_keys / 8;
+        if !cx.peers().contains(from) || cx.fetcher.has_transfer() || is_new {
             return true;
         }
         let count = self.truncations.entry(from).or_default();

@@ -133,7 +133,7 @@ impl<P: Policy> Partition<P> {
         let gossip_ms = self.cx.is_gossip().then_some(self.cx.now.elapsed_ms);
         if let Some(clock) = self.cx.clock_of(from) {
             gossip_ms.inspect(|now_ms| clock.forget_old_request(*now_ms));
-            clock.note_reply(answer.unix_ms.max(answer.wall_clock_ms));
+            clock.note_reply(answer.unix_ms, answer.wall_clock_ms);
         }
         if !self.check_history(origin, answer) {
             return;

@@ -29,8 +29,25 @@ pub(super) struct PeerClock {
     requested_ms: Option<u64>,
     /// The earliest time at which [`refresh`] may query the peer again.
     next_refresh_ms: u64,
-    /// The peer's wall-clock time when `elapsed_ms` was zero.
-    start_ms: Option<u64>,
+    /// The peer's times when `elapsed_ms` was zero.
+    start: Option<Reading>,
+}
+
+/// A peer's times, in milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy)]
+struct Reading {
+    /// The time of its next timestamp or deadline. A hybrid clock stays ahead after a correction.
+    issued_ms: u64,
+    wall_ms: u64,
+}
+
+impl Reading {
+    fn map(self, change: impl Fn(u64) -> u64) -> Self {
+        Self {
+            issued_ms: change(self.issued_ms),
+            wall_ms: change(self.wall_ms),
+        }
+    }
 }
 
 impl PeerClock {
@@ -38,13 +55,16 @@ impl PeerClock {
         self.requested_ms = Some(now_ms);
     }
 
-    /// Records the time in a reply. The reply may have been delayed, so the time is taken to be the
-    /// peer's time at the moment of the request. Zero means that the reply has no time.
-    pub(super) fn note_reply(&mut self, unix_ms: u64) {
-        if unix_ms > 0
+    /// Records the times in a reply. The reply may have been delayed, so they are taken to be the
+    /// peer's times at the moment of the request. Zero means that the reply has no such time.
+    pub(super) fn note_reply(&mut self, hybrid_ms: u64, wall_ms: u64) {
+        let issued_ms = hybrid_ms.max(wall_ms);
+        if issued_ms > 0
             && let Some(requested_ms) = self.requested_ms.take()
         {
-            self.start_ms = Some(unix_ms.saturating_sub(requested_ms));
+            let wall_ms = if wall_ms > 0 { wall_ms } else { hybrid_ms };
+            self.start =
+                Some(Reading { issued_ms, wall_ms }.map(|ms| ms.saturating_sub(requested_ms)));
         }
     }
 
@@ -54,8 +74,8 @@ impl PeerClock {
             .take_if(|ms| now_ms > *ms + DEADLINE_DRIFT_MS / 2);
     }
 
-    fn unix_ms(&self, now_ms: u64) -> Option<u64> {
-        self.start_ms.map(|start| start.saturating_add(now_ms))
+    fn at(&self, now_ms: u64) -> Option<Reading> {
+        Some(self.start?.map(|ms| ms.saturating_add(now_ms)))
     }
 }
 
@@ -64,7 +84,7 @@ pub(super) fn nodes_ahead<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, u64)> {
     let Some((own, bound_ms)) = own_clock_and_bound(cx) else {
         return Vec::new();
     };
-    let leads = peer_clocks(cx).map(|(node, theirs)| (node, theirs.saturating_sub(own)));
+    let leads = peer_clocks(cx).map(|(node, theirs)| (node, theirs.issued_ms.saturating_sub(own)));
     let mut ahead: Vec<_> = leads.filter(|(_, lead)| *lead > bound_ms).collect();
     ahead.extend(own_lead_ms(cx, own, bound_ms).map(|lead| (cx.config.node, lead)));
     ahead
@@ -89,14 +109,14 @@ pub(super) fn own_lag_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
         return None;
     }
     least_of_majority(cx, wall_clock_bound_ms(cx), |theirs| {
-        theirs.saturating_sub(cx.now.unix_ms)
+        theirs.wall_ms.saturating_sub(cx.now.unix_ms)
     })
 }
 
 /// Returns the latest time that the wall clocks of most nodes have reached, including this node's.
 /// Returns `None` without any reading of a peer's clock.
 pub(super) fn agreed_unix_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
-    let mut times: Vec<u64> = peer_clocks(cx).map(|(_, unix_ms)| unix_ms).collect();
+    let mut times: Vec<u64> = peer_clocks(cx).map(|(_, theirs)| theirs.wall_ms).collect();
     times.first()?;
     times.push(cx.now.unix_ms);
     times.sort_unstable();
@@ -107,7 +127,7 @@ pub(super) fn agreed_unix_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
 pub(super) fn offsets<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, i64)> {
     let offset = |theirs: u64| theirs.wrapping_sub(cx.now.unix_ms).cast_signed();
     peer_clocks(cx)
-        .map(|(node, theirs)| (node, offset(theirs)))
+        .map(|(node, theirs)| (node, offset(theirs.wall_ms)))
         .collect()
 }
 
@@ -122,11 +142,11 @@ pub(super) fn ask_gossip_peers<P: Policy>(cx: &mut Context<P>, peers: &[NodeId])
     let has_few = peer_clocks(cx).nth(GOSSIP_READINGS - 1).is_none();
     let next_ms = now.elapsed_ms + ASK_AGAIN_INTERVALS * cx.config.sync_interval_ms;
     for &node in peers {
-        let is_doubtful = |theirs: u64| theirs.abs_diff(now.unix_ms) > bound_ms;
+        let is_doubtful = |theirs: Reading| theirs.wall_ms.abs_diff(now.unix_ms) > bound_ms;
         if cx.peers().is_reachable(node)
             && let Some(clock) = cx.members.peers.clock_mut(node)
             && clock.next_refresh_ms <= now.elapsed_ms
-            && clock.unix_ms(now.elapsed_ms).map_or(has_few, is_doubtful)
+            && clock.at(now.elapsed_ms).map_or(has_few, is_doubtful)
         {
             clock.next_refresh_ms = next_ms;
             cx.request_knowledge(node);
@@ -143,6 +163,24 @@ pub(super) fn check_deadline<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<
         return Ok(());
     }
     check_wall_clock(cx)
+}
+
+/// Rejects a write that would remove the expired value of `key`, if this node's wall clock may be too
+/// far ahead. For a gossip node, half of the clocks suffice to cast that doubt.
+pub(super) fn check_removal<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<(), RequestError> {
+    check_deadline(cx, key)?;
+    if !cx.is_gossip() || !has_expired(cx, key, cx.now.unix_ms) {
+        return Ok(());
+    }
+    let bound_ms = wall_clock_bound_ms(cx);
+    match agreed_unix_ms(cx).map(|ms| cx.now.unix_ms - ms) {
+        Some(ahead_ms) if ahead_ms > bound_ms => Err(RequestError::ClockAhead {
+            node: cx.config.node,
+            ahead_ms,
+            bound_ms,
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// Fails if this node's wall clock is too far ahead to decide which values have expired.
@@ -199,14 +237,14 @@ pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
 /// Returns this node's smallest lead over the peers that it leads by more than the drift bound, if
 /// those peers are a majority of the replicas.
 fn own_lead_ms<P: Policy>(cx: &Context<P>, own: u64, bound_ms: u64) -> Option<u64> {
-    least_of_majority(cx, bound_ms, |theirs| own.saturating_sub(theirs))
+    least_of_majority(cx, bound_ms, |theirs| own.saturating_sub(theirs.issued_ms))
 }
 
 /// Returns the least `distance` from a peer's clock above `bound_ms`, if most replicas are that far.
 fn least_of_majority<P: Policy>(
     cx: &Context<P>,
     bound_ms: u64,
-    distance: impl Fn(u64) -> u64,
+    distance: impl Fn(Reading) -> u64,
 ) -> Option<u64> {
     let (count, least) = peer_clocks(cx)
         .map(|(_, theirs)| distance(theirs))
@@ -221,10 +259,12 @@ fn least_of_majority<P: Policy>(
     (count > 0 && 2 * count > replicas()).then_some(least)
 }
 
-fn peer_clocks<P: Policy>(cx: &Context<P>) -> impl Iterator<Item = (NodeId, u64)> {
+/// Iterates over the peers' current times. An unreachable gossip peer may never return, and does not count.
+fn peer_clocks<P: Policy>(cx: &Context<P>) -> impl Iterator<Item = (NodeId, Reading)> {
     let now_ms = cx.now.elapsed_ms;
-    let clocks = cx.peers().clocks();
-    clocks.filter_map(move |(node, clock)| Some((node, clock.unix_ms(now_ms)?)))
+    let counts = |node| !cx.is_gossip() || cx.peers().is_reachable(node);
+    let clocks = cx.peers().clocks().filter(move |(node, _)| counts(*node));
+    clocks.filter_map(move |(node, clock)| Some((node, clock.at(now_ms)?)))
 }
 
 fn own_clock_and_bound<P: Policy>(cx: &Context<P>) -> Option<(u64, u64)> {

@@ -127,7 +127,10 @@ impl fmt::Display for TombstoneReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "tombstone of {}:", self.time)?;
         if self.is_gossip {
-            return writeln!(f, "  kept for the grace period: nobody knows all members");
+            return writeln!(
+                f,
+                "  kept for the grace period, or for good if its timestamp is the caller's"
+            );
         }
         for (replica, reason) in &self.held_back_by {
             let node = node_of(*replica);

@@ -86,6 +86,8 @@ pub(crate) struct Fetcher {
     entry_bytes: usize,
     /// Whether the latest reply left entries out, or no peer has been compared with yet.
     is_behind: bool,
+    /// Whether this node has joined a gossip store, and has not caught up since.
+    is_joining: bool,
     /// The earlier parts of the reply that is arriving.
     earlier_parts: Received,
     /// The bytes that have arrived since the node last counted them.
@@ -106,6 +108,10 @@ impl Fetcher {
 
     pub(super) const fn is_behind(&self) -> bool {
         self.is_behind || self.is_transferring()
+    }
+
+    pub(super) const fn is_joining(&self) -> bool {
+        self.is_joining
     }
 
     /// Returns whether the rest of a partial reply, or the writes during an absence, are awaited.
@@ -165,6 +171,7 @@ impl Fetcher {
     /// Records that this node has joined a gossip store, and so may lack much.
     pub(super) const fn note_joined(&mut self, config: &Config, now_ms: u64) {
         self.is_behind = true;
+        self.is_joining = true;
         self.expects_large_reply = true;
         self.connecting_until_ms = now_ms + MAX_SUSPENDED_INTERVALS * config.sync_interval_ms;
     }
@@ -172,6 +179,7 @@ impl Fetcher {
     /// Records that a gossip peer has the same events as this node.
     pub(super) const fn note_caught_up(&mut self) {
         self.is_behind = false;
+        self.is_joining = false;
         self.expects_large_reply = false;
     }
 

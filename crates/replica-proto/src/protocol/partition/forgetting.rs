@@ -6,11 +6,12 @@
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, DotStore as _};
+use crdt::clock::HybridClock;
 
 use super::clock_skew;
 use super::context::Context;
 use crate::api::identity::position_of;
-use crate::api::{Execution, Policy};
+use crate::api::{ClockKind, Execution, Policy};
 
 /// The number of keys that one call sweeps, so that requests do not wait for long.
 const BATCH_KEYS: usize = 256;
@@ -25,7 +26,7 @@ const TAKEOVER_INTERVALS: u64 = 20;
 /// to nodes with one wrong clock.
 const AGREEMENT_INTERVALS: u64 = 10;
 
-/// The sync intervals for which an event stays in the log in any case.
+/// The sync intervals for which an event stays in the log, unless that exceeds `max_log_events`.
 const LOGGED_INTERVALS: u64 = 60;
 
 /// The log may have this many events, and twice as many as there are keys. A full state transfer then
@@ -60,9 +61,13 @@ impl Forgetting {
         if is_comparing {
             self.next_comparison_ms =
                 now.elapsed_ms + AGREEMENT_INTERVALS * cx.config.sync_interval_ms;
-            let agreed = clock_skew::agreed_unix_ms(cx).map(|ms| ms.saturating_sub(now.elapsed_ms));
             // The last node of a cluster keeps the time on which the others have agreed.
-            self.starts_ms = [self.starts_ms[1], agreed.or(self.starts_ms[1])];
+            if let Some(agreed_ms) = clock_skew::agreed_unix_ms(cx) {
+                self.starts_ms = [
+                    self.starts_ms[1],
+                    Some(agreed_ms.saturating_sub(now.elapsed_ms)),
+                ];
+            }
         }
         self.trim_log(cx);
         self.sweep(cx, is_comparing);
@@ -113,7 +118,7 @@ impl Forgetting {
                 earlier.min(later).saturating_add(cx.now.elapsed_ms),
                 Writers::All,
             ),
-            [_, None] if may_search && cx.now.elapsed_ms >= self.first_tick_ms? + grace_ms => {
+            _ if may_search && cx.now.elapsed_ms >= self.first_tick_ms? + grace_ms => {
                 (cx.now.unix_ms, Writers::Own)
             }
             _ => return None,
@@ -171,10 +176,10 @@ fn due_keys<P: Policy>(
         deadlines.expired(ms).filter(may_sweep)
     });
     // The key's next write must win at the nodes that still hold this entry.
-    let is_in_past = |key: &&Bytes| {
-        let time = cx.local.time_of(key);
-        time <= cx.local.clock().last() || cx.local.clock().clone().observe(time, cx.now).is_ok()
-    };
+    let is_hybrid = matches!(cx.config.clock, ClockKind::Hybrid { .. });
+    let agreed_ms = clock_skew::agreed_unix_ms(cx).unwrap_or(cx.now.unix_ms);
+    let is_in_past =
+        |key: &&Bytes| !is_hybrid || HybridClock::unix_ms(cx.local.time_of(key)) < agreed_ms;
     let due = deleted
         .into_iter()
         .flatten()

@@ -91,6 +91,15 @@ impl<P: Policy> Mesh<P> {
         self.machines.remove(&id)
     }
 
+    /// Ends a process, which stays a peer of the others.
+    pub(super) fn crash(&mut self, id: u32) {
+        self.machines.remove(&id);
+        for machine in self.machines.values_mut() {
+            let now = now_at(self.elapsed_ms, machine.skew_ms);
+            machine.node.handle_reachable(NodeId(id), false, now);
+        }
+    }
+
     /// Cuts these nodes off from the others, instead of those that were.
     pub(super) fn isolate(&mut self, isolated: impl IntoIterator<Item = u32>) {
         let ids = self.ids();

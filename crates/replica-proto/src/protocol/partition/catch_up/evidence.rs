@@ -4,7 +4,6 @@
 //! [complete](Extent::Complete) reply proves that its receiver has everything that the source had.
 
 use bytes::Bytes;
-use crdt::causal::{CausalContext, DotStore as _};
 use crdt::store::{Claim, Knowledge, Listing, MapReplica};
 use std::sync::Arc;
 
@@ -137,17 +136,10 @@ fn gossip_context<P: Policy>(
     replica: &MapReplica<Bytes, P::Cell>,
     listings: &[StoreListing<P::Cell>],
 ) -> Knowledge<Bytes> {
-    let entries = listings.iter().filter_map(|listing| match listing {
-        Listing::Key(entry) if replica.forgets() && *entry.claim() != Claim::Itself => Some(entry),
-        _ => None,
-    });
-    let mut entries = entries.peekable();
-    if entries.peek().is_none() {
-        return Knowledge::default();
+    let has_context = |listing: &StoreListing<P::Cell>| matches!(listing, Listing::Key(entry) if *entry.claim() != Claim::Itself);
+    if replica.forgets() && listings.iter().any(has_context) {
+        Knowledge::default().with_events(replica.knowledge().base())
+    } else {
+        Knowledge::default()
     }
-    // The peer would take a value that the reply leaves out for removed.
-    let empty = entries.filter(|entry| entry.cell().is_bottom());
-    let held = empty.filter_map(|entry| replica.map().get(entry.key()));
-    let left_out: CausalContext = held.flat_map(|cell| cell.dot_ranges()).collect();
-    Knowledge::default().with_events(&replica.knowledge().base().difference(&left_out))
 }

@@ -133,21 +133,17 @@ fn missing_entries<P: Policy>(
         Cow::Owned(remote.with_events(&covered))
     };
     let nothing = CausalContext::default();
-    // A peer that has swept a value must see it, to learn that this node has not. It can have done so
-    // only with an event that is unknown here, or once the value has expired.
-    let forgets = cx.local.replica().forgets();
-    let may_have_swept = forgets && !cx.local.knowledge().includes(remote);
-    let kept = if keeps_data && !may_have_swept {
+    // The peer may sweep a value before this reply arrives. It must then see that this node has not.
+    let may_leave_out = keeps_data && !cx.local.replica().forgets();
+    let kept = if may_leave_out {
         remote.base()
     } else {
         &nothing
     };
-    let is_kept =
-        |cell: &P::Cell| is_left_out::<P>(cell, kept) && !(forgets && P::deadline(cell).is_some());
     let weigh = |key: &Bytes, cell: &P::Cell| {
         // A key with additional context may be sent in a key range, which leaves no value out.
         let may_be_in_range = cx.local.knowledge().of_key(key).beyond().is_some();
-        if !may_be_in_range && is_kept(cell) {
+        if !may_be_in_range && is_left_out::<P>(cell, kept) {
             key.len()
         } else {
             weight::<P>(key, cell)
@@ -161,7 +157,7 @@ fn missing_entries<P: Policy>(
         // A transfer would repeat the parts, so the peer had better start with it.
         Ok(delta) if delta.complete || log_reaches_back(cx, assumed.base()) => {
             let whole = delta.listings.into_iter();
-            listings.extend(whole.map(|listing| without_known_value::<P>(listing, is_kept)));
+            listings.extend(whole.map(|listing| without_known_value::<P>(listing, kept)));
             cx.counters.cut_answers += u64::from(!delta.complete);
             if !delta.complete {
                 index.keep(cx);
@@ -208,10 +204,10 @@ fn is_left_out<P: Policy>(cell: &P::Cell, remote: &CausalContext) -> bool {
 /// A key's missing events may be spread over many partial replies. Each would repeat the value.
 fn without_known_value<P: Policy>(
     listing: StoreListing<P::Cell>,
-    is_kept: impl Fn(&P::Cell) -> bool,
+    remote: &CausalContext,
 ) -> StoreListing<P::Cell> {
     let entry = match &listing {
-        Listing::Key(entry) if is_kept(entry.cell()) => entry,
+        Listing::Key(entry) if is_left_out::<P>(entry.cell(), remote) => entry,
         _ => return listing,
     };
     // The context must omit the live events too, or the peer would take them for removed.

@@ -22,7 +22,7 @@ impl<P: Policy> Writes<P> {
     ) -> Result<Issued<P::Cell>, RequestError> {
         let key = &write.key;
         if P::EXPIRES && !P::BY_TIME {
-            clock_skew::check_deadline(cx, key)?;
+            clock_skew::check_removal(cx, key)?;
         }
         // This node confirms its own event, so the event must be above its own fence.
         let mut above = write.above.max(cx.fences.bound(key));

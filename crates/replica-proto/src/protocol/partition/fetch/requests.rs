@@ -160,6 +160,7 @@ impl<P: Policy> Context<P> {
             Extent::Part => fetcher.is_behind || received.has_grown,
             _ => extent == Extent::Truncated,
         };
+        fetcher.is_joining &= fetcher.is_behind;
         fetcher.expects_large_reply &= fetcher.is_behind;
 
         // A partial reply with nothing new is a duplicate, or was overtaken. If each copy caused

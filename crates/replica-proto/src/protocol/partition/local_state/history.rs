@@ -254,7 +254,7 @@ impl<C: Cell> History<C> {
         self.estimate = weight;
     }
 
-    /// Drops the steps that every replica has.
+    /// Drops the steps that every replica has. Under gossip, that is assumed of all old events.
     pub(super) fn trim(&mut self, known_to_all: &CausalContext) {
         let is_known = |(_, after): &(_, Version)| after.is_in(known_to_all);
         while self.steps.front().is_some_and(is_known) {

@@ -84,7 +84,7 @@ impl<P: Policy> LocalState<P> {
         })
     }
 
-    /// Drops the changes that every replica has.
+    /// Drops the changes that every replica has, or under gossip is assumed to have.
     pub(crate) fn trim_histories(&mut self, known_to_all: &CausalContext) {
         self.with_steps.retain(|key| {
             self.histories.get_mut(key).is_some_and(|history| {
