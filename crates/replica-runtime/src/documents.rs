@@ -95,6 +95,7 @@ struct Visit {
 impl Value for Documents {
     type Policy = Chunks;
     const KIND: &'static str = "documents";
+    const GOSSIPS: bool = false;
 
     fn name() -> &'static str {
         "Documents"

@@ -10,6 +10,9 @@ use crate::api::NodeId;
 /// How long a member may be suspected before it counts as down.
 const DOWN_MS: u64 = 7_000;
 
+/// The same for a member whose address another has taken over. A running one has time to refute that.
+const REPLACED_MS: u64 = 500;
+
 /// How long a former member is remembered. After a longer partition, only a seed joins the sides.
 const RETENTION_MS: u64 = 24 * 3_600_000;
 
@@ -267,7 +270,8 @@ impl List {
             address.is_some_and(|it| self.alive_at(it).next().is_some())
         };
         let is_down = |(since_ms, id): &&(u64, NodeId)| {
-            since_ms + DOWN_MS + allowance_ms <= now_ms || is_replaced(*id)
+            let has_lasted = |ms| since_ms + ms + allowance_ms <= now_ms;
+            has_lasted(DOWN_MS) || (has_lasted(REPLACED_MS) && is_replaced(*id))
         };
         let down: Vec<NodeId> = self
             .suspected

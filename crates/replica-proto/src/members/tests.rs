@@ -352,7 +352,7 @@ fn messages_keep_their_bytes() {
     let encode = |(_, message)| postcard::to_stdvec(&message).expect("plain data");
     let encoded: Vec<_> = members.take_messages().into_iter().map(encode).collect();
     let digest = b"\0\xfd\xc9\xaf\xc2\x02";
-    let records = b"\x02\x01\x07\xac\x02\0\xaf\x9b\xf7\xd8\x07\0\x01\x03h:1";
+    let records = b"\x02\x01\x07\xac\x02\0\xaf\x9b\xf7\xd8\x07\0\x01\x03h:1\0";
     assert_eq!(encoded, [&digest[..], records]);
 }
 

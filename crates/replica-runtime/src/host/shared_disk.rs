@@ -2,15 +2,17 @@
 
 use replica::api::PartitionId;
 use replica::storage::{Storage, StorageError};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use super::{Batches, Disk};
 use crate::disk::{Room, StoreReader};
-use crate::system::lock;
+use crate::system::{blocking, lock};
 
 struct Shared {
     disk: Mutex<Box<dyn Disk>>,
+    /// The error of the first commit that failed. No later commit may reach the store.
+    failure: OnceLock<StorageError>,
     interval: Option<Duration>,
     /// Whether a commit can block at all.
     is_durable: bool,
@@ -31,6 +33,7 @@ impl SharedDisk {
         let shared = Arc::new(Shared {
             interval: disk.interval(),
             disk: Mutex::new(disk),
+            failure: OnceLock::new(),
             is_durable,
         });
         let shares = DiskShares(Arc::downgrade(&shared));
@@ -40,14 +43,27 @@ impl SharedDisk {
 
     /// Returns the stored data of this share's partition. This may block.
     pub(crate) fn read(&self) -> Result<Option<Box<dyn Storage>>, StorageError> {
-        lock(&self.shared.disk).read_partition(self.partition)
+        self.lock().read_partition(self.partition)
     }
 
-    fn redirect(&self, mut batches: Batches) -> Batches {
+    /// Locks the store. Another share may hold it for as long as the disk takes.
+    fn lock(&self) -> MutexGuard<'_, Box<dyn Disk>> {
+        let disk = &self.shared.disk;
+        disk.try_lock().unwrap_or_else(|_| blocking(|| lock(disk)))
+    }
+
+    fn write(
+        &self,
+        mut batches: Batches,
+        write: impl FnOnce(&mut dyn Disk, Batches) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         for (_, partition, _) in &mut batches {
             *partition = self.partition;
         }
-        batches
+        let mut disk = self.lock();
+        let failure = &self.shared.failure;
+        failure.get().cloned().map_or(Ok(()), Err)?;
+        write(&mut **disk, batches).map_err(|error| failure.get_or_init(|| error).clone())
     }
 }
 
@@ -60,11 +76,11 @@ impl DiskShares {
 
 impl Disk for SharedDisk {
     fn commit(&mut self, batches: Batches) -> Result<(), StorageError> {
-        lock(&self.shared.disk).commit(self.redirect(batches))
+        self.write(batches, |disk, batches| disk.commit(batches))
     }
 
     fn handle_up(&mut self) {
-        lock(&self.shared.disk).handle_up();
+        self.lock().handle_up();
     }
 
     fn waits(&self) -> bool {
@@ -78,7 +94,7 @@ impl Disk for SharedDisk {
     }
 
     fn room(&self) -> Room {
-        lock(&self.shared.disk).room()
+        self.lock().room()
     }
 
     fn interval(&self) -> Option<Duration> {
@@ -86,11 +102,11 @@ impl Disk for SharedDisk {
     }
 
     fn sync_soon(&mut self, batches: Batches) -> Result<(), StorageError> {
-        lock(&self.shared.disk).sync_soon(self.redirect(batches))
+        self.write(batches, |disk, batches| disk.sync_soon(batches))
     }
 
     fn reader(&self) -> Option<StoreReader> {
-        lock(&self.shared.disk).reader()
+        self.lock().reader()
     }
 
     fn close(self: Box<Self>) -> Result<(), StorageError> {

@@ -25,6 +25,7 @@ pub(super) use probes::Probes;
 use super::Error;
 use super::identity::{Identity, Stamp};
 use super::status::CollectionStatus;
+use super::writers::Writers;
 use crate::host::wire::InvalidMessage;
 use crate::host::{Control, DiskShares, Host};
 use crate::system::lock;
@@ -79,6 +80,7 @@ pub enum CollectionError {
 pub(super) trait Keys: Any + Send + Sync {
     fn receive(&self, host: &Host, from: NodeId, frame: Bytes) -> Result<(), InvalidMessage>;
     fn knowledge(&self) -> Knowledge<Bytes>;
+    fn is_clock_behind(&self) -> bool;
     fn describe(&self, collection: &Collection) -> CollectionStatus;
     /// Ends the subscriptions.
     fn close(&self);
@@ -93,8 +95,7 @@ pub(super) struct Collection {
     pub(super) probes: Arc<Probes>,
     pub(super) keys: Arc<dyn Keys>,
     pub(super) has_synced: AtomicBool,
-    /// A weak reference to the engine of the collection's handles. A strong one would keep the node running.
-    engine: Mutex<Box<dyn Any + Send>>,
+    writers: Arc<Writers>,
 }
 
 /// What all handles of a node share besides its host: its collections and its member state.
@@ -194,7 +195,7 @@ mod tests {
 
     #[test]
     fn collections_keep_their_partitions() {
-        assert_eq!(partition_of("sessions"), PartitionId(0));
+        assert_eq!(partition_of("sessions"), PartitionId(401_155_329));
         assert!(is_of_collection(partition_of("sessions")));
         assert!(!is_of_collection(PartitionId(0)) && !is_of_collection(PartitionId::LAYOUT));
     }

@@ -34,7 +34,7 @@ pub(crate) struct Engine<P: Policy> {
     pub(crate) clock: Arc<SharedHybridClock>,
     pub(crate) drops_unknown_fields: bool,
     pub(crate) runtime: Handle,
-    pub(crate) writers: Writers,
+    pub(crate) writers: Arc<Writers>,
     pub(super) host: Arc<Host>,
     pub(super) service: Arc<NodeService<P>>,
     pub(super) collections: Arc<Collections>,
@@ -51,12 +51,13 @@ impl<P: Policy> Engine<P> {
         &self,
         service: Arc<NodeService<Q>>,
         config: Config,
+        writers: Arc<Writers>,
     ) -> Engine<Q> {
         Engine {
             clock: Arc::clone(&self.clock),
             drops_unknown_fields: self.drops_unknown_fields,
             runtime: self.runtime.clone(),
-            writers: Writers::new(config.placement()),
+            writers,
             host: Arc::clone(&self.host),
             collections: Arc::clone(&self.collections),
             stopper: Arc::clone(&self.stopper),
@@ -139,9 +140,18 @@ impl<P: Policy> Engine<P> {
         self.host.is_reachable(peer) && self.service.mismatches.get(peer).is_none()
     }
 
+    /// Returns whether a commit of any collection has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        let controls = self.host.controls();
+        controls.iter().any(|it| it.state() == NodeState::Failed)
+    }
+
     pub(super) async fn ready(&self) -> Result<(), Error> {
         loop {
             let stall = self.control().and_then(Control::disk_stall);
+            if self.has_failed() {
+                return Err(Error::Failed("its storage has failed".into()));
+            }
             match self.mailbox().map(|mailbox| mailbox.control().state()) {
                 Ok(_) if stall.is_some() => {}
                 Ok(NodeState::Up)
@@ -151,9 +161,6 @@ impl<P: Policy> Engine<P> {
                             .reaches_quorum_of(&|peer| self.replicates_with(peer)) =>
                 {
                     return Ok(());
-                }
-                Ok(NodeState::Failed) => {
-                    return Err(Error::Failed("its storage has failed".into()));
                 }
                 Ok(NodeState::Recovering) => {
                     if let Some(error) = self.service.outdated.message_error(false) {

@@ -366,6 +366,11 @@ impl<P: Policy> Keys for NodeService<P> {
             .unwrap_or_default()
     }
 
+    fn is_clock_behind(&self) -> bool {
+        let machine = self.mailbox().map(Mailbox::read);
+        machine.is_some_and(|it| host::Keyspace::clock_behind_ms(&it.node).is_some())
+    }
+
     fn describe(&self, collection: &Collection) -> CollectionStatus {
         CollectionStatus::of(self, collection)
     }

@@ -180,13 +180,16 @@ impl Status {
             }
         };
         let controls = host.controls();
+        let has_failed = engine.start_error.get().is_some()
+            || (engine.has_failed() && host.state() != NodeState::Stopped);
         let collections = engine.collections.all();
         Self {
             node: engine.id(),
-            state: engine
-                .start_error
-                .get()
-                .map_or_else(|| host.state(), |_| NodeState::Failed),
+            state: if has_failed {
+                NodeState::Failed
+            } else {
+                host.state()
+            },
             cluster: host.cluster(),
             outdated: service.outdated.reason(),
             quorum_risk: risk,
@@ -205,7 +208,8 @@ impl Status {
             is_disk_stalled: controls.iter().any(|it| it.disk_stall().is_some()),
             is_clock_ahead: controls.iter().any(Control::is_clock_ahead)
                 || engine.checked_unix_ms().is_err(),
-            is_clock_behind,
+            is_clock_behind: is_clock_behind
+                || collections.iter().any(|it| it.keys.is_clock_behind()),
             peers: peers.iter().map(peer).collect(),
             learned_peers: standing.learned_peers,
             collections: collections.iter().map(|it| it.keys.describe(it)).collect(),

@@ -162,7 +162,12 @@ impl Running {
             self.notices.push(Event::SeekStayer);
             *search = Some((members, Instant::now() + LEAVE_TIMEOUT));
         }
-        let reachable = self.host.reachable_nodes().len();
+        // The collections learn of a new link only after the node's own keys.
+        let is_linked = |it: &&NodeId| {
+            self.host.peers().contains(it)
+                || self.notices.standing.borrow().learned_peers.contains(it)
+        };
+        let reachable = self.host.reachable_nodes().iter().filter(is_linked).count();
         let may_find_one = reachable + 1 < members || self.is_joining();
         may_find_one && search.is_some_and(|(_, until)| Instant::now() < until)
     }

@@ -30,6 +30,10 @@ pub trait Value: 'static {
     #[doc(hidden)]
     const KIND: &'static str;
 
+    /// Whether the type's calls work without quorums.
+    #[doc(hidden)]
+    const GOSSIPS: bool = true;
+
     /// Returns the Rust name of the application's type.
     #[doc(hidden)]
     fn name() -> &'static str;

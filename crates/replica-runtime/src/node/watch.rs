@@ -4,23 +4,28 @@ use bytes::Bytes;
 use replica::Policy;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::iter::once;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time;
+use tokio::time::{self, MissedTickBehavior};
 
 use super::entries::value_at;
 use super::{Engine, Entries, Error, Node, Readable, Subscription, key};
 use crate::disk::caught;
+use crate::host::Control;
 use crate::system::Clock;
 
 /// The pause before the task tries again to read the keys.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
+/// The time between two looks at the node's clock.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The current values of the keys with a prefix. See [`Node::watch`].
 ///
 /// A task applies each change shortly after the node has, so a read here can miss a write that has just
-/// returned. The view ends when the last clone is dropped, and does not keep the node running.
+/// returned. The handle is cheap to clone, and keeps the node running like a [`Node`].
 pub struct Watch<T> {
     view: watch::Receiver<View<T>>,
     clock: Clock,
@@ -39,7 +44,7 @@ struct Shown<T> {
 
 /// The task's end of a watch.
 struct Keeper<V: Readable> {
-    engine: Weak<Engine<V::Policy>>,
+    engine: Arc<Engine<V::Policy>>,
     prefix: Bytes,
     changes: Subscription,
     view: watch::Sender<View<V::Item>>,
@@ -72,7 +77,7 @@ impl<V: Readable<Item: Send + Sync + 'static>> Node<V> {
             trouble: None,
         });
         let keeper = Keeper::<V> {
-            engine: Arc::downgrade(&self.engine),
+            engine: Arc::clone(&self.engine),
             changes: self.subscribe_local(&prefix),
             prefix,
             view: sender,
@@ -141,16 +146,28 @@ impl<T> Shown<T> {
 
 impl<V: Readable> Keeper<V> {
     async fn run(mut self) {
+        let mut looks = time::interval(CLOCK_INTERVAL);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut clock = self.clock();
         loop {
             let first = tokio::select! {
                 () = self.view.closed() => return,
-                first = self.changes.recv() => first,
+                first = self.changes.recv() => Some(first),
+                _ = looks.tick() => None,
             };
-            let Some(first) = first else { return };
-            let keys = std::iter::once(first).chain(self.changes.take_queued());
-            let mut result = match keys.collect() {
-                Ok(keys) => self.read_keys(keys).await,
-                Err(_gap) => self.read_all().await,
+            let before = std::mem::replace(&mut clock, self.clock());
+            // The view may have dropped values that had expired only by a wrong clock.
+            let is_clock_doubtful = clock.0 < before.0 || clock.1 != before.1;
+            let mut result = match first {
+                Some(None) => return,
+                _ if is_clock_doubtful => self.read_all().await,
+                None => continue,
+                Some(Some(first)) => {
+                    match once(first).chain(self.changes.take_queued()).collect() {
+                        Ok(keys) => self.read_keys(keys).await,
+                        Err(_gap) => self.read_all().await,
+                    }
+                }
             };
             while let Err(error) = result {
                 if error == Error::Stopped || self.view.is_closed() {
@@ -164,8 +181,14 @@ impl<V: Readable> Keeper<V> {
         }
     }
 
+    /// Returns the node's wall-clock time, and whether that is known to be ahead.
+    fn clock(&self) -> (u64, bool) {
+        let is_ahead = self.engine.control().is_some_and(Control::is_clock_ahead);
+        (self.engine.unix_ms(), is_ahead)
+    }
+
     async fn read_all(&self) -> Result<(), Error> {
-        let engine = self.engine.upgrade().ok_or(Error::Stopped)?;
+        let engine = &self.engine;
         let snapshots = engine.snapshots().await?;
         if !snapshots.is_complete {
             return Err(Error::Sharded);
@@ -182,7 +205,7 @@ impl<V: Readable> Keeper<V> {
     }
 
     async fn read_keys(&self, keys: Vec<Bytes>) -> Result<(), Error> {
-        let engine = self.engine.upgrade().ok_or(Error::Stopped)?;
+        let engine = &self.engine;
         let cells = engine.list(|machine| {
             let read = |key: Bytes| {
                 let cell = machine

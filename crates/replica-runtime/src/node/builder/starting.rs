@@ -94,7 +94,7 @@ impl Builder {
             )),
             collections,
             host,
-            writers: Writers::new(config.placement()),
+            writers: Arc::new(Writers::new(config.placement())),
             drops_unknown_fields: self.drops_unknown_fields,
             runtime: Handle::current(),
             snapshots: Arc::default(),
@@ -316,7 +316,9 @@ impl Builder {
         for change in preset.configure {
             change(&mut config);
         }
-        (preset.needs_number.is_none() && config.clock != ClockKind::Caller).then_some(config)
+        let is_fit =
+            V::GOSSIPS && preset.needs_number.is_none() && config.clock != ClockKind::Caller;
+        is_fit.then_some(config)
     }
 
     /// Returns whether the number of partitions yields to that of an existing cluster.

@@ -6,9 +6,9 @@ use replica::storage::{Storage, StorageError, Table, WriteBatch};
 use replica::{Config, Policy};
 use serde::{Deserialize, Serialize};
 use std::any::Any;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::time::{self, Instant};
 
@@ -18,6 +18,7 @@ use crate::node::engine::FIRST_PAUSE;
 use crate::node::identity::{Identity, without_paths};
 use crate::node::machine::{SPACE, Single};
 use crate::node::service::NodeService;
+use crate::node::writers::Writers;
 use crate::node::{Builder, Engine, Error, Node, Value};
 use crate::system::{lock, now, random};
 
@@ -69,7 +70,8 @@ impl<V: Value> Node<V> {
     /// node that no longer opens a collection keeps its stored data.
     ///
     /// The call waits until the node has the other members' data, but no longer than the request timeout.
-    /// [`synced`](Self::synced) waits without a limit.
+    /// A node that has just started may first wait as long for its members. [`synced`](Self::synced) waits
+    /// without a limit.
     ///
     /// # Errors
     /// Fails if this node, its stored data or the other members have the name with another type, if the
@@ -108,6 +110,10 @@ impl<V: Value> Node<V> {
                 .of_collection(&collection, config)
                 .ok_or_else(|| label.mismatch(&collection.value_type))?,
         );
+        // A node that has begun to leave may already have handed its data over.
+        if engine.stopper.is_requested() {
+            return Err(Error::Stopped.into());
+        }
         engine.service.notices.publish().await;
         while !collection.has_synced.load(Relaxed) && Instant::now() < deadline {
             engine.mailbox()?;
@@ -190,6 +196,7 @@ impl<P: Policy> Engine<P> {
             terms: root.terms,
         };
         let stamp = identity.stamp(cluster);
+        let writers = Arc::new(Writers::new(config.placement()));
         let service = Arc::new(self.service.for_collection::<Q>(config.clone(), identity));
         let machine = restore(&mut disk, &label, config.clone(), &service)?;
         let probes = Arc::new(Probes::new(Duration::from_millis(config.sync_interval_ms)));
@@ -212,7 +219,7 @@ impl<P: Policy> Engine<P> {
             probes,
             keys: service,
             has_synced: AtomicBool::new(false),
-            engine: Mutex::new(Box::new(())),
+            writers,
         })
     }
 
@@ -222,14 +229,13 @@ impl<P: Policy> Engine<P> {
         collection: &Collection,
         config: Config,
     ) -> Option<Arc<Engine<Q>>> {
-        let mut known = lock(&collection.engine);
-        if let Some(engine) = known.downcast_ref().and_then(Weak::<Engine<Q>>::upgrade) {
-            return Some(engine);
-        }
         let keys: Arc<dyn Any + Send + Sync> = collection.keys.clone();
-        let engine = Arc::new(self.with_service(keys.downcast().ok()?, config));
-        *known = Box::new(Arc::downgrade(&engine));
-        Some(engine)
+        let writers = Arc::clone(&collection.writers);
+        Some(Arc::new(self.with_service(
+            keys.downcast().ok()?,
+            config,
+            writers,
+        )))
     }
 }
 

@@ -179,7 +179,9 @@ impl Gossip {
         self.publish_profiles();
     }
 
+    /// Shows the members first, because readers wait only for a change of the profiles.
     fn publish_profiles(&mut self) {
+        self.publish_roster();
         if self
             .profile_revision
             .replace(self.members.profile_revision())
@@ -198,6 +200,7 @@ impl Gossip {
                 self.tell_protocol(host, peer, true);
             }
             self.members.handle_opened(peer);
+            self.sharing.follow(&self.members, false, outbox);
             outbox.flush(&mut self.members, true);
         }
     }
@@ -354,7 +357,6 @@ impl Gossip {
                 && !self.seeds.as_ref().is_some_and(Asking::has_trouble),
             mismatch: seed.and_then(|seed| Some((seed, self.local.mismatch(seed)?))),
         };
-        self.publish_roster();
         self.publish_profiles();
         if *self.standing.borrow() != standing {
             self.standing.send_replace(standing);

@@ -7,12 +7,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use super::{Notice, Outbox};
 use crate::host::Signal;
 use crate::node::collections::{Collection, Collections};
 use crate::node::identity::Stamp;
 use crate::system::random;
+
+/// How long a node that finds no other member with a collection waits for one. A member may have opened
+/// it a moment ago.
+const FOUNDING_TIME: Duration = Duration::from_secs(1);
 
 /// A notice about the collections that two nodes share.
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,6 +45,8 @@ struct Group {
     sources: Option<Vec<NodeId>>,
     /// The first reply of each asked source, until the collection has synced.
     targets: BTreeMap<NodeId, Option<CausalContext>>,
+    /// When the node first found no member with the collection.
+    alone_since: Option<Instant>,
 }
 
 impl Sharing {
@@ -197,7 +204,9 @@ impl Group {
             let is_taken = members.profiles().any(|(id, it)| {
                 id != members.own() && it.collections.contains_key(&collection.name)
             });
-            return collection.has_synced.store(!is_taken, Relaxed);
+            let waited = self.alone_since.get_or_insert_with(Instant::now).elapsed();
+            let is_first = !is_taken && (members.is_alone() || waited >= FOUNDING_TIME);
+            return collection.has_synced.store(is_first, Relaxed);
         };
         let silent = sources
             .iter()

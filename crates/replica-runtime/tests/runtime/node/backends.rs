@@ -194,6 +194,29 @@ async fn storage_that_panics_is_reported_as_failed() {
 }
 
 #[tokio::test]
+async fn custom_storage_keeps_collections_apart_and_fails_them_together() -> crate::node::TestResult
+{
+    let storage = SharedStorage::default();
+    let is_broken = Arc::clone(&storage.is_broken);
+    let stored = move |id, builder| patient(id, builder).storage(storage.clone());
+    let mut cluster = Cluster::<Text>::gossip_with(1, stored).await;
+    let other = cluster.node(1).collection::<Text>("other").await?;
+    other.put("k", &text("kept")).await?;
+
+    cluster.restart(1).await;
+    let other = cluster.node(1).collection::<Text>("other").await?;
+    assert_eq!(other.get("k").await?, Some(text("kept")));
+    assert_eq!(cluster.node(1).get("k").await?, None);
+
+    is_broken.store(true, Relaxed);
+    assert!(other.put("k", &text("lost")).await.is_err());
+    is_broken.store(false, Relaxed);
+    assert!(cluster.node(1).put("k", &text("lost")).await.is_err());
+    assert_eq!(cluster.node(1).status().state, NodeState::Failed);
+    Ok(())
+}
+
+#[tokio::test]
 async fn custom_storage_keeps_all_partitions_and_reports_its_failure() -> Result<(), Error> {
     let disks: [SharedStorage; 3] = Default::default();
     let first = disks[0].clone();

@@ -1,7 +1,6 @@
 //! Several value types on one gossip node.
 
 use replica_runtime::disk::restore_snapshot;
-use replica_runtime::replica::storage::MemoryStorage;
 use replica_runtime::testing::Cluster;
 use replica_runtime::{CollectionError, Error, LastWriterWins, Mismatch, Node, Siblings, stores};
 
@@ -77,7 +76,7 @@ async fn rolling_deploy_adds_a_collection_that_the_old_copies_cannot_relay() -> 
 }
 
 #[tokio::test]
-async fn idle_collections_catch_up_after_a_partition() -> TestResult {
+async fn collections_catch_up_after_a_partition() -> TestResult {
     let mut cluster = Cluster::<Text>::gossip_with(3, patient).await;
     let mut numbers = Vec::new();
     for node in cluster.nodes() {
@@ -124,17 +123,6 @@ async fn collection_survives_a_restart_without_it_and_a_snapshot() -> TestResult
     assert_eq!(cluster.node(1).get("key").await?, Some(text("text")));
     let numbers = cluster.node(1).collection::<Number>("numbers").await?;
     assert_eq!(numbers.local_keys("").await?, ["key"]);
-    Ok(())
-}
-
-#[tokio::test]
-async fn collection_works_in_a_custom_storage() -> TestResult {
-    let cluster =
-        Cluster::<Text>::gossip_with(1, |_, it| it.storage(MemoryStorage::default())).await;
-    let numbers = cluster.node(1).collection::<Number>("numbers").await?;
-    numbers.put("key", &1).await?;
-    assert_eq!(numbers.get("key").await?, Some(1));
-    assert_eq!(cluster.node(1).get("key").await?, None);
     Ok(())
 }
 

@@ -62,13 +62,9 @@ async fn process_at_the_address_of_a_crashed_one_replaces_it() -> TestResult {
             .await?
             .set(&start)
             .await?;
-        until(async || values(&observed).contains(&start)).await;
-        assert!(
-            cluster.node(1).members().len() <= 4,
-            "at most the latest predecessor is listed"
-        );
+        until(async || values(&observed) == [start]).await;
+        assert_eq!(cluster.node(1).members().len(), 3);
     }
-    until(async || values(&observed) == [4]).await;
     Ok(())
 }
 

@@ -98,6 +98,23 @@ async fn siblings_and_tables_show_all_values_of_a_key() -> TestResult {
 }
 
 #[tokio::test]
+async fn watch_outlives_its_collection_handle_and_a_wrong_clock() -> TestResult {
+    let cluster = Cluster::<Text>::gossip(1).await;
+    let open = async || cluster.node(1).collection::<Text>("texts").await;
+    let view = open().await?.watch("").await?;
+    open().await?.put_with_ttl("key", &text("v"), HOUR).await?;
+    until(async || view.get("key").is_ok_and(|it| it.is_some())).await;
+
+    let mut changes = view.clone();
+    changes.changed().await?;
+    cluster.skew_clock(1, 7_200).await;
+    changes.changed().await?;
+    cluster.skew_clock(1, 0).await;
+    until(async || view.get("key").is_ok_and(|it| it.is_some())).await;
+    Ok(())
+}
+
+#[tokio::test]
 async fn node_with_only_some_keys_refuses_a_watch() {
     let cluster = Cluster::<Text>::start_with(3, |_, it| it.replication_factor(1)).await;
     assert_eq!(cluster.node(1).watch("").await.err(), Some(Error::Sharded));
