@@ -25,6 +25,7 @@ pages! {
     laws: "docs/library/laws.md",
     merge: "docs/library/merge.md",
     clusters: "docs/library/clusters.md",
+    gossip: "docs/library/gossip.md",
     runtime: "docs/library/runtime.md",
     schema: "docs/library/schema.md",
     stores: "docs/library/stores.md",

@@ -217,8 +217,8 @@ fn quiet_round_and_memory_per_key_do_not_grow_with_the_keys() {
     assert!(many.heap_bytes_per_key <= 256, "{many:?}");
 }
 
-/// E5: a node knows some potential peers only, logs are bounded by size, and tombstones stay; what is
-/// written reaches all.
+/// E5: a node knows some potential peers only, logs are bounded by size, and tombstones stay for the
+/// grace period; what is written reaches all.
 #[test]
 fn partial_peer_lists_and_short_logs_are_enough() {
     let mut config = config(30, 2);
