@@ -5,7 +5,7 @@ mod mesh;
 mod random;
 
 use bytes::Bytes;
-use replica::crdt::{Edit, ResettableCounter, TotalWinsCounter};
+use replica::crdt::{Edit, TotalWinsCounter, causal::DotFun, counter::Count};
 use replica::policies::expiring::{self, Condition, Expiring, ExpiringValue, KeyStep, Operation};
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
 use replica::storage::MemoryStorage;
@@ -37,10 +37,10 @@ impl CausalWrite for Hit {
 struct Vote;
 
 impl CausalWrite for Vote {
-    type Store = ResettableCounter;
+    type Store = DotFun<Count>;
 
-    fn apply(&self, votes: &mut Edit<'_, ResettableCounter>) -> bool {
-        votes.add(1);
+    fn apply(&self, votes: &mut Edit<'_, DotFun<Count>>) -> bool {
+        Count::add_restarting(votes, 1);
         true
     }
 

@@ -118,7 +118,7 @@ fn tombstone_is_free_only_if_nothing_holds_it_back() {
         "by the own clock",
         "no horizon is set",
         "does not serve",
-        "kept for good",
+        "kept for the grace period",
     ];
     for (report, word) in held.into_iter().zip(words) {
         assert!(!report.is_free(), "{word}");

@@ -62,8 +62,7 @@ async fn process_at_the_address_of_a_crashed_one_replaces_it() -> TestResult {
             .await?
             .set(&start)
             .await?;
-        until(async || values(&observed) == [start]).await;
-        assert_eq!(cluster.node(1).members().len(), 3);
+        until(async || values(&observed) == [start] && cluster.node(1).members().len() == 3).await;
     }
     Ok(())
 }
