@@ -57,7 +57,7 @@ impl Forgetting {
         self.first_tick_ms.get_or_insert(now.elapsed_ms);
         cx.local
             .notify_expired(std::mem::replace(&mut self.reported_ms, now.unix_ms), now);
-        let is_comparing = P::EXPIRES && now.elapsed_ms >= self.next_comparison_ms;
+        let is_comparing = cx.reads_clocks() && now.elapsed_ms >= self.next_comparison_ms;
         if is_comparing {
             self.next_comparison_ms =
                 now.elapsed_ms + AGREEMENT_INTERVALS * cx.config.sync_interval_ms;
@@ -84,7 +84,7 @@ impl Forgetting {
             return;
         }
         let delay_ms = self.rank(cx) * TAKEOVER_INTERVALS * cx.config.sync_interval_ms;
-        let until_ms = self.expired_until_ms(cx, delay_ms, may_search);
+        let until_ms = self.due_until_ms(cx, delay_ms, may_search);
         let keys = due_keys(cx, delay_ms, until_ms);
         let execution = Execution::new(cx.local.clock().last(), until_ms.map_or(0, |(ms, _)| ms));
         for key in &keys {
@@ -105,8 +105,9 @@ impl Forgetting {
         self.rank.map_or_else(before, u64::from)
     }
 
-    /// Returns the latest deadline that is due, and whose entries this node may sweep by it.
-    fn expired_until_ms<P: Policy>(
+    /// Returns the latest deadline or hybrid timestamp that is due, and whose expired entries this node may
+    /// sweep by it.
+    fn due_until_ms<P: Policy>(
         &self,
         cx: &Context<P>,
         delay_ms: u64,
@@ -123,12 +124,8 @@ impl Forgetting {
             }
             _ => return None,
         };
-        Some((
-            unix_ms
-                .min(cx.now.unix_ms)
-                .checked_sub(grace_ms + delay_ms)?,
-            writers,
-        ))
+        let unix_ms = unix_ms.min(clock_skew::agreed_unix_ms(cx).unwrap_or(cx.now.unix_ms));
+        Some((unix_ms.checked_sub(grace_ms + delay_ms)?, writers))
     }
 
     fn trim_log<P: Policy>(&mut self, cx: &mut Context<P>) {
@@ -175,16 +172,18 @@ fn due_keys<P: Policy>(
             move |key: &&Bytes| writers == Writers::All || cx.local.cell(key).is_some_and(is_own);
         deadlines.expired(ms).filter(may_sweep)
     });
-    // The key's next write must win at the nodes that still hold this entry.
+    // A wrong clock must not shorten the grace period. And the key's next write must win at the nodes
+    // that still hold this entry.
     let is_hybrid = matches!(cx.config.clock, ClockKind::Hybrid { .. });
-    let agreed_ms = clock_skew::agreed_unix_ms(cx).unwrap_or(cx.now.unix_ms);
-    let is_in_past =
-        |key: &&Bytes| !is_hybrid || HybridClock::unix_ms(cx.local.time_of(key)) < agreed_ms;
+    let is_old = |key: &&Bytes| {
+        let written_ms = || HybridClock::unix_ms(cx.local.time_of(key));
+        !is_hybrid || until_ms.is_some_and(|(ms, _)| written_ms() <= ms)
+    };
     let due = deleted
         .into_iter()
         .flatten()
         .chain(expired.into_iter().flatten());
-    due.filter(is_in_past).take(BATCH_KEYS).cloned().collect()
+    due.filter(is_old).take(BATCH_KEYS).cloned().collect()
 }
 
 fn remove<P: Policy>(cx: &mut Context<P>, key: &Bytes, execution: &Execution) {

@@ -120,3 +120,23 @@ fn tombstone_from_the_future_stays_until_its_time() {
         mesh.settle(5_000, |it| it.status().entries == 1);
     }
 }
+
+#[test]
+fn node_that_is_ahead_shortens_no_grace_period() {
+    let mut mesh = Mesh::<Register>::new(0, 4, config(10 * GRACE_MS));
+    mesh.start(1, MemoryStorage::default(), DAY_MS);
+    mesh.run(GRACE_MS);
+    mesh.isolate([4]);
+    let writes = [
+        (4, RegisterWrite::put("earlier")),
+        (2, RegisterWrite::delete()),
+    ];
+    for (id, write) in writes {
+        mesh.request(id, write.into_command(key(0)))
+            .expect("it serves");
+        mesh.run(2_000);
+    }
+    mesh.run(5 * GRACE_MS);
+    mesh.isolate([]);
+    mesh.settle(5_000, |it| it.status().tombstones == 1);
+}
