@@ -17,12 +17,19 @@ pub(crate) fn encode_checked<T: Serialize + DeserializeOwned>(
     value: &T,
 ) -> Result<(Bytes, T), Error> {
     let bytes = encode(value)?;
-    let decoded = ciborium::from_reader(&bytes[..]);
-    let decoded =
-        decoded.map_err(|error| Error::Encode(format!("it cannot be decoded again: {error}")))?;
+    let decoded = from_cbor(&bytes)
+        .map_err(|error| Error::Encode(format!("it cannot be decoded again: {error}")))?;
     Ok((bytes, decoded))
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, Error> {
-    ciborium::from_reader(&bytes[..]).map_err(|error| Error::Decode(error.to_string()))
+    from_cbor(bytes).map_err(Error::Decode)
+}
+
+fn from_cbor<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    ciborium::from_reader(bytes).map_err(|error| match error {
+        // The library displays its errors in their debug form.
+        ciborium::de::Error::Semantic(_, message) => message,
+        other => other.to_string(),
+    })
 }

@@ -319,11 +319,12 @@ pub enum RequestError {
     ///
     /// The node rejects writes until its clock is corrected. Otherwise they would win over all
     /// other writes until the other clocks caught up. It serves reads, except of the values that
-    /// have expired by its clock.
+    /// have expired by its clock. A node that has issued a timestamp with the wrong clock also needs a
+    /// restart.
     #[doc(alias = "clock skew")]
     #[error(
         "{node} has rejected the request: its clock is {ahead_ms} ms ahead of most other nodes, and the \
-         drift bound is {bound_ms} ms; correct its clock or use another node"
+         drift bound is {bound_ms} ms; use another node, or correct its clock and restart it"
     )]
     ClockAhead {
         /// The node whose clock is ahead.
