@@ -275,7 +275,7 @@ impl Members {
             Message::Events(theirs) => self.note_events(from, theirs),
             Message::AskProfile(id, edition) => self.tell_profile(from, id, edition),
             Message::Profile(id, edition, profile) => {
-                self.note_profile(from, id, edition, &profile)
+                self.note_profile(from, id, edition, &profile);
             }
         }
     }

@@ -243,7 +243,7 @@ impl Host {
     }
 
     /// Adds an event loop that shares the node's links and its home, and stops with it.
-    pub(crate) fn attach(&self, control: Control, home: SharedHome) {
+    pub(crate) fn attach(&self, control: &Control, home: SharedHome) {
         control.keep(home);
         lock(&self.links).attach(control.clone());
         if self.home().is_none() {

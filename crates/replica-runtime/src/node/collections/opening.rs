@@ -165,7 +165,7 @@ impl<P: Policy> Engine<P> {
         let engine = Arc::clone(self);
         // The thread keeps the turn even if this future is dropped.
         let load = self.runtime.spawn_blocking(move || {
-            let collection = Arc::new(engine.load::<Q>(label, config)?);
+            let collection = Arc::new(engine.load::<Q>(label, &config)?);
             *lock(&engine.collections.open) = all.iter().chain([&collection]).cloned().collect();
             drop(turn);
             Ok(collection)
@@ -175,7 +175,11 @@ impl<P: Policy> Engine<P> {
     }
 
     /// Loads a collection, and starts its event loop. This may block.
-    fn load<Q: Policy>(&self, label: Label, config: Config) -> Result<Collection, CollectionError> {
+    fn load<Q: Policy>(
+        &self,
+        label: Label,
+        config: &Config,
+    ) -> Result<Collection, CollectionError> {
         let (home, cluster) = self
             .host
             .home()
@@ -210,7 +214,7 @@ impl<P: Policy> Engine<P> {
             .map_err(|error| StorageError::new("starting a thread", error))?
             .control()
             .clone();
-        self.host.attach(control.clone(), home);
+        self.host.attach(&control, home);
         Ok(Collection {
             name: label.name,
             value_type: label.value_type,
