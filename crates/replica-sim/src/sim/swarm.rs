@@ -147,9 +147,6 @@ pub(super) fn configure(config: &mut Config, campaign: &Campaign, seed: u64) {
             });
             // Without a log, every difference between peers needs a full state transfer.
             config.max_log_events = config.max_log_events.max(20);
-            if seed % 3 == 2 {
-                config.tombstone_grace_ms = 1_000;
-            }
             if nodes > player::SMALL {
                 // A round of all nodes is many messages.
                 config.sync_interval_ms = config.sync_interval_ms.max(300);
