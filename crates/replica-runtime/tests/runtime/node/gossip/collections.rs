@@ -148,7 +148,8 @@ async fn other_type_is_refused_by_the_node_and_by_its_members() -> TestResult {
     cluster.partition([1]);
     let opening = cluster.node(1).collection::<Number>("late");
     let (first, second) = tokio::join!(opening, cluster.node(2).collection::<Text>("late"));
-    let (first, second) = (first?, second?);
+    let first = first?;
+    let second = second?;
     cluster.heal();
     until(async || first.synced().await.is_err() && second.synced().await.is_err()).await;
     let Err(Error::Mismatch {
