@@ -150,8 +150,7 @@ impl<V: Value> Node<V> {
 
     /// Waits until this gossip node has once caught up with its cluster. It then has all writes
     /// that an established member had at some time after this node started, in each open
-    /// [collection](Self::collection). Without gossip, this
-    /// is [`ready`](Self::ready).
+    /// [collection](Self::collection). Without gossip, this is [`ready`](Self::ready).
     ///
     /// The call waits for as long as no seed or listed peer replies. If no member has synced either,
     /// as in a new cluster, the call takes 5 s, in which an established member could still appear.

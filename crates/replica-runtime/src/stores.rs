@@ -78,9 +78,8 @@ pub struct Sibling;
 /// The gossip store: a last-writer-wins store of bytes that keeps every key on every node. It uses
 /// Lamport clocks, and requests complete without contacting other nodes.
 ///
-/// The [fanout](Builder::gossip) is 5 by default. To see concurrent values,
-/// start a [`Sibling`] store or [`Siblings`](crate::Siblings)
-/// with gossip instead.
+/// The [fanout](Builder::gossip) is 5 by default. To see concurrent values, start a [`Sibling`]
+/// store or [`Siblings`](crate::Siblings) with gossip instead.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Gossip;

@@ -66,7 +66,8 @@ impl<V: Readable<Item: Send + Sync + 'static>> Node<V> {
     /// ```
     ///
     /// The view misses no change, and hides a value from its deadline on. Keeping it current takes time
-    /// proportional to the changed keys.
+    /// proportional to the changed values: a change to one entry of a [`Table`](crate::Table) decodes all
+    /// entries of that key again.
     ///
     /// # Errors
     /// Fails if the node is not serving, or does not replicate all keys.
