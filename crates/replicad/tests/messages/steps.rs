@@ -271,6 +271,16 @@ fn messages_outcomes_and_errors_keep_their_bytes() {
 }
 
 #[test]
+fn refusal_for_a_clock_that_is_behind_keeps_its_bytes() {
+    let refusal = RequestError::ClockBehind {
+        node: NodeId(2),
+        behind_ms: 5,
+        bound_ms: 3,
+    };
+    assert_eq!(hex(&refusal), "22020503");
+}
+
+#[test]
 fn question_for_an_epoch_keeps_its_bytes() {
     let question = NodeMessage::<RecordCell, RecordWrite>::AskLife {
         number: 5,

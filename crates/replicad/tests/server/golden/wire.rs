@@ -328,7 +328,7 @@ fn errors() -> Vec<RequestError> {
         },
     ];
     // The test program `messages` has the other kinds.
-    check_all_kinds_but_last(&errors, 6);
+    check_all_kinds_but_last(&errors, 7);
     errors
 }
 
