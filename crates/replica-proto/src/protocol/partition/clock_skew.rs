@@ -237,7 +237,26 @@ pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
 /// Returns this node's smallest lead over the peers that it leads by more than the drift bound, if
 /// those peers are a majority of the replicas.
 fn own_lead_ms<P: Policy>(cx: &Context<P>, own: u64, bound_ms: u64) -> Option<u64> {
-    least_of_majority(cx, bound_ms, |theirs| own.saturating_sub(theirs.issued_ms))
+    let lead = |theirs: Reading| own.saturating_sub(theirs.issued_ms);
+    let former = || cx.opposing_clock.at(cx.now.elapsed_ms).map(lead);
+    least_of_majority(cx, bound_ms, lead).or_else(|| former().filter(|ms| *ms > bound_ms))
+}
+
+/// Lets a gossip node remember that most clocks are far behind its own, so that it still rejects
+/// writes once it is cut off from them. Call this after each new reading.
+pub(super) fn review<P: Policy>(cx: &mut Context<P>) {
+    let Some(agreed_ms) = cx.is_gossip().then(|| agreed_unix_ms(cx)).flatten() else {
+        return;
+    };
+    let now = cx.now;
+    let bound_ms = wall_clock_bound_ms(cx);
+    let lead = |theirs: Reading| now.unix_ms.saturating_sub(theirs.issued_ms);
+    if now.unix_ms - agreed_ms <= bound_ms {
+        cx.opposing_clock = PeerClock::default();
+    } else if let Some(lead_ms) = least_of_majority(cx, bound_ms, lead) {
+        cx.opposing_clock.note_request(now.elapsed_ms);
+        cx.opposing_clock.note_reply(0, now.unix_ms - lead_ms);
+    }
 }
 
 /// Returns the least `distance` from a peer's clock above `bound_ms`, if most replicas are that far.

@@ -44,6 +44,8 @@ pub(super) struct Context<P: Policy> {
     /// Whether the node has lost its layout, and has yet to hear from all members of the one that
     /// it has now. A sole replica could not tell otherwise that the partition has moved on.
     pub(super) doubts_layout: bool,
+    /// The clock of the gossip peers that last found this node's too far ahead, until peers confirm it.
+    pub(super) opposing_clock: PeerClock,
     /// Distinguishes this start of the node from earlier ones, whose replies may still arrive.
     boot_id: u64,
     /// State of the random number generator.
@@ -64,6 +66,7 @@ impl<P: Policy> Context<P> {
             unacknowledged: Unacknowledged::default(),
             paused: BTreeMap::new(),
             doubts_layout: false,
+            opposing_clock: PeerClock::default(),
             boot_id: random,
             random,
             outputs: Vec::new(),

@@ -78,6 +78,30 @@ fn node_that_is_ahead_clears_no_counter_by_writing_it() {
 }
 
 #[test]
+fn node_that_most_peers_found_ahead_rejects_writes_when_it_is_cut_off() {
+    for peers in [2, 5] {
+        let mut mesh = Mesh::<ExpiringValue<Hit>>::new(0, peers, config(GRACE_MS));
+        for _ in 0..5 {
+            mesh.request(1, hit(key(0), HOUR_MS)).expect("it serves");
+        }
+        mesh.start(9, MemoryStorage::default(), DAY_MS);
+        mesh.run(3_000);
+        mesh.isolate([9]);
+        mesh.run(3 * GRACE_MS);
+        let refusal = mesh.request(9, hit(key(0), HOUR_MS)).err();
+        assert!(
+            matches!(refusal, Some(RequestError::ClockAhead { .. })),
+            "{refusal:?}"
+        );
+        mesh.machines.get_mut(&9).expect("it runs").skew_ms = 0;
+        assert_eq!(mesh.request(9, hit(key(0), HOUR_MS)).err(), None);
+        mesh.isolate([]);
+        mesh.run(3_000);
+        assert_eq!(total(&mesh.read(1, &key(0)).expect("it serves")), 6);
+    }
+}
+
+#[test]
 fn new_node_serves_after_all_wall_clocks_were_set_back() {
     let mut mesh = Mesh::<Register>::new(0, 0, config(HOUR_MS));
     for id in 1..=3 {
