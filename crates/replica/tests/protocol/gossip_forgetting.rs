@@ -294,3 +294,77 @@ fn hit_of_a_counter_costs_the_same_however_many_nodes_have_written_it() {
     });
     assert!(2 * old <= 3 * fresh, "{old} bytes against {fresh}");
 }
+
+/// A reply names a write that has lost. Only the winner in it shows that the removal must be repeated.
+#[test]
+fn reply_that_arrives_after_a_sweep_hides_no_difference() {
+    let mut config = config(GRACE_MS);
+    config.durable = true;
+    let mut mesh = Mesh::<Register>::new(0, 3, config);
+    mesh.run(1_000);
+    mesh.isolate([3]);
+    // A value of 128 bytes is large enough to be left out.
+    for (id, value) in [(3, "loser".to_owned()), (1, "w".repeat(200))] {
+        mesh.request(id, RegisterWrite::put(value).into_command(key(0)))
+            .expect("the node serves");
+        mesh.run(2_000);
+    }
+    let with_loser = mesh.machines[&3].disk.clone();
+
+    // Node 2 drops the loser, of which node 1 has not heard.
+    mesh.isolate([1]);
+    mesh.run(2_000);
+    mesh.stop(3);
+
+    // Node 1 asks while it has the winner, and sweeps the key before the reply arrives.
+    mesh.isolate([]);
+    let mut late = Vec::new();
+    for _ in 0..60 {
+        mesh.run(STEP_MS);
+        late.extend(mesh.intercept(2, 1));
+    }
+    assert!(!late.is_empty());
+    mesh.stop(2);
+    mesh.request(1, RegisterWrite::delete().into_command(key(0)))
+        .expect("the node serves");
+    mesh.settle(3 * GRACE_MS, |it| it.status().entries == 0);
+    let swept = mesh.machines[&1].disk.clone();
+    let events = |mesh: &Mesh<Register>| mesh.partition(1).status().context.event_count();
+    let before = events(&mesh);
+    mesh.deliver(2, 1, late);
+    assert!(events(&mesh) > before, "the reply has named the loser");
+
+    // The loser survives a sweep from a node that has not seen it.
+    mesh.isolate([1]);
+    mesh.start(3, with_loser, 0);
+    mesh.start(4, swept, 0);
+    mesh.run(3_000);
+    for id in [3, 4] {
+        assert_eq!(mesh.partition(id).status().entries, 1);
+    }
+
+    mesh.isolate([]);
+    mesh.settle(10_000, |it| it.status().entries == 0);
+}
+
+#[test]
+fn returning_node_gets_an_often_overwritten_value_about_once() {
+    for (keys, bytes, rounds) in [(1, 1 << 20, 200), (2, 300_000, 100), (30, 20_000, 60)] {
+        let mut mesh = Mesh::<Register>::new(0, 2, config(HOUR_MS));
+        mesh.run(1_000);
+        mesh.isolate([2]);
+        let value = Bytes::from(vec![7; bytes]);
+        for number in (0..rounds).flat_map(|_| 0..keys) {
+            let write = RegisterWrite::put(value.clone());
+            mesh.request(1, write.into_command(key(number)))
+                .expect("the node serves");
+        }
+        mesh.run(1_000);
+        let before = mesh.bytes;
+        mesh.isolate([]);
+        let events = mesh.partition(1).status().context.event_count();
+        mesh.settle(60_000, |it| it.status().context.event_count() == events);
+        let copies = (mesh.bytes - before) / (keys as usize * bytes);
+        assert!(copies < 3, "{copies} copies of {keys} keys");
+    }
+}

@@ -19,6 +19,10 @@ use crate::store::map_replica::MapReplica;
 /// A key with more events outside a reply gets the whole local context, which is shorter.
 const MAX_OTHER_EVENTS: usize = 16;
 
+/// A replica that forgets repeats a value in each reply that names one of its key's events. A reply
+/// therefore names one later event for this many bytes of the value.
+const VALUE_BYTES_PER_EVENT: usize = 64;
+
 /// The events of the local base that a reply must account for, besides those that it names.
 struct Traced<'a> {
     /// The events that `index` assigns to their keys.
@@ -34,7 +38,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     ///
     /// If the cells need a causal context, a partial reply adds all events that the peer lacks to
     /// `index`. Keep that for the next part, and use it for no other map. Such a reply also covers
-    /// up to 16 later events of each key, beyond the budget.
+    /// up to 16 later events of each key beyond the budget, or more for a large value.
     ///
     /// If this replica [forgets](Self::forgets), the deltas leave out the events that both replicas
     /// have. The peer [completes](Self::completed) them with this replica's base context.
@@ -73,13 +77,18 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             let traced = traced.as_ref().filter(|_| !is_plain(&entry));
             let (held, mut dots) = entry;
             let cell = held.cloned().unwrap_or_default();
-            let others = traced.and_then(|it| it.others_of(key, &dots));
+            let repeated = held.filter(|_| traced.is_some() && self.forgets());
+            let worth = repeated.map_or(0, |cell| weigh(key, cell)) / VALUE_BYTES_PER_EVENT;
+            let most = worth.max(MAX_OTHER_EVENTS);
+            let others = traced.map(|it| it.others_of(key, &dots, most + 1));
+            let others = others.filter(|it| it.len() <= most || worth > MAX_OTHER_EVENTS);
             // The key's later events join the peer's base now, or they would stay with this key.
             let is_later = |dot: &Dot| missing.contains(*dot) && self.log.key(*dot) == Some(key);
             dots.extend(others.iter().flatten().copied().filter(is_later));
             dots.sort_unstable();
+            let all_others = others.filter(|it| it.len() <= most);
             listings.push(self.list(key.clone(), cell, dots.clone(), |known| {
-                let (Some(traced), Some(others)) = (traced, others) else {
+                let (Some(traced), Some(others)) = (traced, all_others) else {
                     return self.events_of(known);
                 };
                 let live = held.into_iter().flat_map(|cell| cell.dot_ranges());
@@ -130,14 +139,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 }
 
 impl Traced<'_> {
-    /// Returns the traced events of `key` besides the `named` ones, unless they are too many.
-    fn others_of(&self, key: &impl Hash, named: &[Dot]) -> Option<Vec<Dot>> {
+    /// Returns up to `limit` traced events of `key` besides the `named` ones.
+    fn others_of(&self, key: &impl Hash, named: &[Dot], limit: usize) -> Vec<Dot> {
         if self.events.is_empty() {
-            return Some(Vec::new());
+            return Vec::new();
         }
         let is_other = |dot: &Dot| self.events.contains(*dot) && named.binary_search(dot).is_err();
         let all = self.index.events_of(key).iter().rev().copied();
-        let others: Vec<Dot> = all.filter(is_other).take(MAX_OTHER_EVENTS + 1).collect();
-        (others.len() <= MAX_OTHER_EVENTS).then_some(others)
+        all.filter(is_other).take(limit).collect()
     }
 }

@@ -193,6 +193,26 @@ impl<P: Policy> Mesh<P> {
         panic!("the nodes have not settled: {states:#?}");
     }
 
+    /// Takes the messages with entries that are on their way from one node to another.
+    pub(super) fn intercept(&mut self, from: u32, to: u32) -> Vec<MessageOf<P>> {
+        let has_entries = |message: &MessageOf<P>| {
+            (message.envelope()).is_some_and(|(_, it)| !it.message.listings().is_empty())
+        };
+        let flights = &mut self.flights;
+        let taken = flights.extract_if(.., |it| (it.1, it.2) == (from, to) && has_entries(&it.3));
+        taken.map(|it| it.3).collect()
+    }
+
+    /// Delivers messages late, even if their sender has stopped.
+    pub(super) fn deliver(&mut self, from: u32, to: u32, messages: Vec<MessageOf<P>>) {
+        let machine = self.machines.get_mut(&to).expect("the node runs");
+        let now = now_at(self.elapsed_ms, machine.skew_ms);
+        for message in messages {
+            machine.node.handle_message(NodeId(from), message, now);
+        }
+        self.flush(to);
+    }
+
     fn is_linked(&self, one: u32, other: u32) -> bool {
         self.isolated.contains(&one) == self.isolated.contains(&other)
     }
