@@ -88,7 +88,7 @@ impl Service {
         let seed = self.copies.keys().next().copied().unwrap_or(machine);
         let mut command = Command::new("nsenter");
         command.arg(self.network.entrance(machine));
-        command.arg(current_program().with_file_name("shop"));
+        command.arg(current_program().with_file_name("../full/shop"));
         command.args([
             endpoint(machine),
             endpoint(seed),
