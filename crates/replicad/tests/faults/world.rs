@@ -64,6 +64,8 @@ fn namespaces() -> Result<&'static [&'static str], String> {
 /// The network inside: a bridge, with the clients at its side.
 fn build() {
     run("mount -t tmpfs tmpfs /run");
+    // faketime leaves files there that are named by process IDs, which repeat in each world.
+    run("mount -t tmpfs tmpfs /dev/shm");
     run("mkdir -p /run/netns");
     run("ip link set lo up");
     run("ip link add br0 type bridge");
