@@ -32,6 +32,14 @@ struct Traced<'a> {
     index: &'a KeyIndex,
 }
 
+/// The traced events of one key that a reply would not name otherwise.
+#[derive(Default)]
+struct Others {
+    dots: Vec<Dot>,
+    /// If the key has more events, its delta needs the whole local context.
+    are_all: bool,
+}
+
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Computes a reply like [`delta_since`](Self::delta_since), for a peer to which the `queued`
     /// events are on their way. [`Delta::complete`] disregards those.
@@ -77,22 +85,20 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             let traced = traced.as_ref().filter(|_| !is_plain(&entry));
             let (held, mut dots) = entry;
             let cell = held.cloned().unwrap_or_default();
-            let repeated = held.filter(|_| traced.is_some() && self.forgets());
-            let worth = repeated.map_or(0, |cell| weigh(key, cell)) / VALUE_BYTES_PER_EVENT;
-            let most = worth.max(MAX_OTHER_EVENTS);
-            let others = traced.map(|it| it.others_of(key, &dots, most + 1));
-            let others = others.filter(|it| it.len() <= most || worth > MAX_OTHER_EVENTS);
+            let others = traced.map_or_else(Others::default, |it| {
+                let repeated = held.filter(|_| self.forgets());
+                it.others_of(key, &dots, repeated.map_or(0, |cell| weigh(key, cell)))
+            });
             // The key's later events join the peer's base now, or they would stay with this key.
             let is_later = |dot: &Dot| missing.contains(*dot) && self.log.key(*dot) == Some(key);
-            dots.extend(others.iter().flatten().copied().filter(is_later));
+            dots.extend(others.dots.iter().copied().filter(is_later));
             dots.sort_unstable();
-            let all_others = others.filter(|it| it.len() <= most);
             listings.push(self.list(key.clone(), cell, dots.clone(), |known| {
-                let (Some(traced), Some(others)) = (traced, all_others) else {
+                let Some(traced) = traced.filter(|_| others.are_all) else {
                     return self.events_of(known);
                 };
                 let live = held.into_iter().flat_map(|cell| cell.dot_ranges());
-                let own = dots.iter().copied().chain(others).map(DotRange::from);
+                let own = dots.iter().copied().chain(others.dots).map(DotRange::from);
                 self.claim_beyond(known, &traced.common, own.chain(live))
             }));
         }
@@ -139,13 +145,22 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 }
 
 impl Traced<'_> {
-    /// Returns up to `limit` traced events of `key` besides the `named` ones.
-    fn others_of(&self, key: &impl Hash, named: &[Dot], limit: usize) -> Vec<Dot> {
-        if self.events.is_empty() {
-            return Vec::new();
+    /// Returns the traced events of `key` besides the `named` ones. Each further reply that names one
+    /// would cost `repeated_bytes`. If there are too many, it returns the latest ones for a large
+    /// value, and none for a small one.
+    fn others_of(&self, key: &impl Hash, named: &[Dot], repeated_bytes: usize) -> Others {
+        let limit = (repeated_bytes / VALUE_BYTES_PER_EVENT).max(MAX_OTHER_EVENTS);
+        let mut dots = Vec::new();
+        if !self.events.is_empty() {
+            let is_other =
+                |dot: &Dot| self.events.contains(*dot) && named.binary_search(dot).is_err();
+            let all = self.index.events_of(key).iter().rev().copied();
+            dots.extend(all.filter(is_other).take(limit + 1));
         }
-        let is_other = |dot: &Dot| self.events.contains(*dot) && named.binary_search(dot).is_err();
-        let all = self.index.events_of(key).iter().rev().copied();
-        all.filter(is_other).take(limit).collect()
+        let are_all = dots.len() <= limit;
+        if !are_all && limit == MAX_OTHER_EVENTS {
+            dots.clear();
+        }
+        Others { dots, are_all }
     }
 }
