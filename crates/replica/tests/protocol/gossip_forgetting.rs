@@ -368,3 +368,43 @@ fn returning_node_gets_an_often_overwritten_value_about_once() {
         assert!(copies < 3, "{copies} copies of {keys} keys");
     }
 }
+
+/// A key has more overwrites than one reply names for a value of its size.
+#[test]
+fn returning_node_gets_the_last_of_many_overwrites_and_no_deleted_value() {
+    for (bytes, rounds, chunk_keys) in [
+        (100, 50, 4),
+        (1_100, 17, 2),
+        (2_000, 300, 4),
+        (9_000, 500, 64),
+    ] {
+        let mut config = config(GRACE_MS);
+        config.chunk_keys = chunk_keys;
+        let mut mesh = Mesh::<Register>::new(0, 2, config);
+        let value = |round: u32| Bytes::from(format!("{round:bytes$}"));
+        let put = |mesh: &mut Mesh<Register>, id, number, round| {
+            let write = RegisterWrite::put(value(round)).into_command(key(number));
+            mesh.request(id, write).expect("the node serves");
+        };
+        (0..6).for_each(|number| put(&mut mesh, 2, number, 0));
+        mesh.run(1_000);
+        mesh.isolate([2]);
+        for round in 1..=rounds {
+            (0..6).for_each(|number| put(&mut mesh, 1, number, round));
+        }
+        mesh.request(1, RegisterWrite::delete().into_command(key(5)))
+            .expect("the node serves");
+        mesh.run(1_000);
+        mesh.isolate([]);
+        let events = mesh.partition(1).status().context.event_count();
+        mesh.settle(10 * GRACE_MS, |it| {
+            it.status().context.event_count() > events && it.unswept_count() == 0
+        });
+        for number in 0..6 {
+            let cell = mesh.read(2, &key(number)).expect("the node serves");
+            assert_eq!(cell.value(), (number < 5).then(|| value(rounds)).as_ref());
+        }
+        let [one, other] = [1, 2].map(|id| mesh.partition(id).replica().knowledge());
+        assert_eq!(one, other, "{bytes} bytes");
+    }
+}

@@ -79,6 +79,18 @@ impl PeerClock {
     }
 }
 
+/// What a gossip node remembers of its peers' clocks, so that it still knows them once it is cut off.
+///
+/// Both are wall-clock times at which `elapsed_ms` was zero.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct FormerClocks {
+    /// By the time that most clocks had reached at the latest reading.
+    agreed_ms: Option<u64>,
+    /// By most peers' clocks when they last found this node's too far ahead, unless peers have confirmed
+    /// that since.
+    opposing_ms: Option<u64>,
+}
+
 /// Returns the nodes that are ahead by more than the drift bound, with their leads in milliseconds.
 pub(super) fn nodes_ahead<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, u64)> {
     let Some((own, bound_ms)) = own_clock_and_bound(cx) else {
@@ -166,19 +178,27 @@ pub(super) fn check_deadline<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<
 }
 
 /// Rejects a write that would remove the expired value of `key`, if this node's wall clock may be too
-/// far ahead. For a gossip node, half of the clocks suffice to cast that doubt.
+/// far ahead. For a gossip node, half of the clocks suffice to cast that doubt. Once it is cut off, their
+/// former time protects the writes of other nodes.
 pub(super) fn check_removal<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<(), RequestError> {
     check_deadline(cx, key)?;
     if !cx.is_gossip() || !has_expired(cx, key, cx.now.unix_ms) {
         return Ok(());
     }
+    let former = || {
+        let start_ms = cx.former_clocks.agreed_ms;
+        let start_ms = start_ms.filter(|_| !cx.is_sole_writer(key))?;
+        Some(start_ms.saturating_add(cx.now.elapsed_ms))
+    };
     let bound_ms = wall_clock_bound_ms(cx);
-    match agreed_unix_ms(cx).map(|ms| cx.now.unix_ms - ms) {
-        Some(ahead_ms) if ahead_ms > bound_ms => Err(RequestError::ClockAhead {
-            node: cx.config.node,
-            ahead_ms,
-            bound_ms,
-        }),
+    match agreed_unix_ms(cx).or_else(former) {
+        Some(agreed_ms) if !has_expired(cx, key, agreed_ms.saturating_add(bound_ms)) => {
+            Err(RequestError::ClockAhead {
+                node: cx.config.node,
+                ahead_ms: cx.now.unix_ms.saturating_sub(agreed_ms),
+                bound_ms,
+            })
+        }
         _ => Ok(()),
     }
 }
@@ -238,24 +258,28 @@ pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
 /// those peers are a majority of the replicas.
 fn own_lead_ms<P: Policy>(cx: &Context<P>, own: u64, bound_ms: u64) -> Option<u64> {
     let lead = |theirs: Reading| own.saturating_sub(theirs.issued_ms);
-    let former = || cx.opposing_clock.at(cx.now.elapsed_ms).map(lead);
-    least_of_majority(cx, bound_ms, lead).or_else(|| former().filter(|ms| *ms > bound_ms))
+    let former = || {
+        let start_ms = cx.former_clocks.opposing_ms?;
+        let lead_ms = own.saturating_sub(start_ms.saturating_add(cx.now.elapsed_ms));
+        (lead_ms > bound_ms).then_some(lead_ms)
+    };
+    least_of_majority(cx, bound_ms, lead).or_else(former)
 }
 
-/// Lets a gossip node remember that most clocks are far behind its own, so that it still rejects
-/// writes once it is cut off from them. Call this after each new reading.
+/// Updates a gossip node's [`FormerClocks`]. Call this after each new reading.
 pub(super) fn review<P: Policy>(cx: &mut Context<P>) {
     let Some(agreed_ms) = cx.is_gossip().then(|| agreed_unix_ms(cx)).flatten() else {
         return;
     };
     let now = cx.now;
     let bound_ms = wall_clock_bound_ms(cx);
+    let start_of = |unix_ms: u64| Some(unix_ms.saturating_sub(now.elapsed_ms));
     let lead = |theirs: Reading| now.unix_ms.saturating_sub(theirs.issued_ms);
+    cx.former_clocks.agreed_ms = start_of(agreed_ms);
     if now.unix_ms - agreed_ms <= bound_ms {
-        cx.opposing_clock = PeerClock::default();
+        cx.former_clocks.opposing_ms = None;
     } else if let Some(lead_ms) = least_of_majority(cx, bound_ms, lead) {
-        cx.opposing_clock.note_request(now.elapsed_ms);
-        cx.opposing_clock.note_reply(0, now.unix_ms - lead_ms);
+        cx.former_clocks.opposing_ms = start_of(now.unix_ms - lead_ms);
     }
 }
 

@@ -1,17 +1,19 @@
 //! The state that the parts of a partition share, and the outputs that they produce.
 
+use bytes::Bytes;
 use crdt::Timestamp;
-use crdt::causal::CausalContext;
+use crdt::causal::{CausalContext, DotStore as _};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::clock_skew::PeerClock;
+use super::clock_skew::{FormerClocks, PeerClock};
 use super::fences::Fences;
 use super::fetch::Fetcher;
 use super::local_state::LocalState;
 use super::membership::{Membership, Peers, Role};
 use super::response_time::ResponseTime;
 use super::{Counters, Output};
+use crate::api::identity::position_of;
 use crate::api::{ClockKind, Config, NodeId, Outcome, Policy, RequestError, RequestId};
 use crate::layout::Assignment;
 use crate::protocol::Now;
@@ -44,8 +46,7 @@ pub(super) struct Context<P: Policy> {
     /// Whether the node has lost its layout, and has yet to hear from all members of the one that
     /// it has now. A sole replica could not tell otherwise that the partition has moved on.
     pub(super) doubts_layout: bool,
-    /// The clock of the gossip peers that last found this node's too far ahead, until peers confirm it.
-    pub(super) opposing_clock: PeerClock,
+    pub(super) former_clocks: FormerClocks,
     /// Distinguishes this start of the node from earlier ones, whose replies may still arrive.
     boot_id: u64,
     /// State of the random number generator.
@@ -66,7 +67,7 @@ impl<P: Policy> Context<P> {
             unacknowledged: Unacknowledged::default(),
             paused: BTreeMap::new(),
             doubts_layout: false,
-            opposing_clock: PeerClock::default(),
+            former_clocks: FormerClocks::default(),
             boot_id: random,
             random,
             outputs: Vec::new(),
@@ -95,6 +96,13 @@ impl<P: Policy> Context<P> {
 
     pub(super) const fn is_gossip(&self) -> bool {
         self.config.gossip.is_some()
+    }
+
+    /// Returns whether `key` has a cell, and all its live events are this node's.
+    pub(super) fn is_sole_writer(&self, key: &Bytes) -> bool {
+        let is_own = |replica| position_of(replica) == self.config.node.0;
+        let cell = self.local.cell(key);
+        cell.is_some_and(|cell| cell.dot_ranges().all(|run| is_own(run.replica)))
     }
 
     pub(super) const fn peers(&self) -> &Peers {

@@ -5,12 +5,11 @@
 //! by anti-entropy. `docs/internals/design/forgetting.md` gives the reasons.
 
 use bytes::Bytes;
-use crdt::causal::{CausalContext, DotStore as _};
+use crdt::causal::CausalContext;
 use crdt::clock::HybridClock;
 
 use super::clock_skew;
 use super::context::Context;
-use crate::api::identity::position_of;
 use crate::api::{ClockKind, Execution, Policy};
 
 /// The number of keys that one call sweeps, so that requests do not wait for long.
@@ -163,13 +162,8 @@ fn due_keys<P: Policy>(
         .elapsed_ms
         .checked_sub(delay_ms)
         .map(|ms| deadlines.deleted(ms));
-    let is_own = |cell: &P::Cell| {
-        cell.dot_ranges()
-            .all(|run| position_of(run.replica) == cx.config.node.0)
-    };
     let expired = until_ms.map(|(ms, writers)| {
-        let may_sweep =
-            move |key: &&Bytes| writers == Writers::All || cx.local.cell(key).is_some_and(is_own);
+        let may_sweep = move |key: &&Bytes| writers == Writers::All || cx.is_sole_writer(key);
         deadlines.expired(ms).filter(may_sweep)
     });
     // A wrong clock must not shorten the grace period. And the key's next write must win at the nodes

@@ -101,6 +101,73 @@ fn node_that_most_peers_found_ahead_rejects_writes_when_it_is_cut_off() {
     }
 }
 
+/// The clock is wrong from the node's start, or jumps while the node is cut off.
+#[test]
+fn node_that_is_ahead_and_cut_off_clears_no_counter_of_another_node() {
+    for (peers, first_skew_ms) in [(1, DAY_MS), (1, 0), (2, 0), (5, 0)] {
+        let mut mesh = Mesh::<ExpiringValue<Hit>>::new(0, peers, config(GRACE_MS));
+        for _ in 0..5 {
+            mesh.request(1, hit(key(0), HOUR_MS)).expect("it serves");
+        }
+        mesh.start(9, MemoryStorage::default(), first_skew_ms);
+        mesh.run(3_000);
+        mesh.isolate([9]);
+        mesh.machines.get_mut(&9).expect("it runs").skew_ms = DAY_MS;
+        mesh.run(3 * GRACE_MS);
+        let refusal = mesh.request(9, hit(key(0), HOUR_MS)).err();
+        assert!(
+            matches!(refusal, Some(RequestError::ClockAhead { .. })),
+            "{peers} peers: {refusal:?}"
+        );
+        mesh.isolate([]);
+        mesh.run(3_000);
+        assert_eq!(total(&mesh.read(1, &key(0)).expect("it serves")), 5);
+    }
+}
+
+/// The monotonic clock of a suspended machine stands still, so its wall clock seems to jump.
+#[test]
+fn last_node_starts_new_counters_after_its_clock_has_jumped() {
+    const WINDOW_MS: u64 = 90_000;
+    let mut mesh = Mesh::<ExpiringValue<Hit>>::new(0, 3, config(HOUR_MS));
+    mesh.request(1, hit(key(1), WINDOW_MS)).expect("it serves");
+    mesh.request(2, hit(key(2), WINDOW_MS)).expect("it serves");
+    mesh.run(3_000);
+    mesh.crash(2);
+    mesh.crash(3);
+    mesh.machines.get_mut(&1).expect("it runs").skew_ms = DAY_MS;
+    assert_eq!(mesh.request(1, hit(key(1), WINDOW_MS)).err(), None);
+    for _ in 0..2 {
+        mesh.run(WINDOW_MS);
+        for key in [key(1), key(2)] {
+            assert_eq!(mesh.request(1, hit(key.clone(), WINDOW_MS)).err(), None);
+            assert_eq!(total(&mesh.read(1, &key).expect("it serves")), 1);
+        }
+    }
+}
+
+#[test]
+fn last_node_that_slow_clocks_have_outvoted_serves_after_a_restart_or_with_a_new_peer() {
+    for is_restarted in [true, false] {
+        let mut mesh = Mesh::<Register>::new(0, 1, config(HOUR_MS));
+        for id in [2, 3] {
+            mesh.start(id, MemoryStorage::default(), -DAY_MS);
+        }
+        mesh.run(5_000);
+        mesh.crash(2);
+        mesh.crash(3);
+        assert!(mesh.request(1, session(key(0), HOUR_MS)).is_err());
+        let disk = mesh.machines[&1].disk.clone();
+        if is_restarted {
+            mesh.start(1, disk, 0);
+        } else {
+            mesh.start(4, MemoryStorage::default(), 0);
+        }
+        mesh.run(3_000);
+        assert_eq!(mesh.request(1, session(key(0), HOUR_MS)).err(), None);
+    }
+}
+
 #[test]
 fn new_node_serves_after_all_wall_clocks_were_set_back() {
     let mut mesh = Mesh::<Register>::new(0, 0, config(HOUR_MS));
