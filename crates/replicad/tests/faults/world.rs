@@ -11,7 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 const INSIDE: &str = "REPLICAD_FAULTS_INSIDE";
 
 /// What a world needs, as one line of shell.
-const PROBE: &str = "mount -t tmpfs tmpfs /run && ip link add probe type bridge && \
+const PROBE: &str = "mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /dev/shm && \
+                     ip link add probe type bridge && \
                      iptables -A INPUT -m statistic --mode random --probability 0.5 -j DROP && \
                      nsenter --version";
 

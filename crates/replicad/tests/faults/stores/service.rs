@@ -88,7 +88,9 @@ impl Service {
         let seed = self.copies.keys().next().copied().unwrap_or(machine);
         let mut command = Command::new("nsenter");
         command.arg(self.network.entrance(machine));
-        command.arg(current_program().with_file_name("../full/shop"));
+        let shop = current_program().with_file_name("../full/shop");
+        assert!(shop.exists(), "use tests/faults, which builds the shop");
+        command.arg(shop);
         command.args([
             endpoint(machine),
             endpoint(seed),
