@@ -146,7 +146,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 
 impl Traced<'_> {
     /// Returns the traced events of `key` besides the `named` ones. Each further reply that names one
-    /// would cost `repeated_bytes`. If there are too many, it returns the latest ones for a large
+    /// would cost `repeated_bytes`. If there are too many, it returns some for a large
     /// value, and none for a small one.
     fn others_of(&self, key: &impl Hash, named: &[Dot], repeated_bytes: usize) -> Others {
         let limit = (repeated_bytes / VALUE_BYTES_PER_EVENT).max(MAX_OTHER_EVENTS);

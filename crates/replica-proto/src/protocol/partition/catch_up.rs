@@ -134,7 +134,7 @@ impl<P: Policy> Partition<P> {
         if let Some(clock) = self.cx.clock_of(from) {
             gossip_ms.inspect(|now_ms| clock.forget_old_request(*now_ms));
             clock.note_reply(answer.unix_ms, answer.wall_clock_ms);
-            super::clock_skew::review(&mut self.cx);
+            super::clock_skew::review(&mut self.cx, from);
         }
         if !self.check_history(origin, answer) {
             return;

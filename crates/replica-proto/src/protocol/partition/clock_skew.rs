@@ -81,13 +81,13 @@ impl PeerClock {
 
 /// What a gossip node remembers of its peers' clocks, so that it still knows them once it is cut off.
 ///
-/// Both are wall-clock times at which `elapsed_ms` was zero.
+/// Both times are stored as what they were when `elapsed_ms` was zero.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct FormerClocks {
-    /// By the time that most clocks had reached at the latest reading.
-    agreed_ms: Option<u64>,
-    /// By most peers' clocks when they last found this node's too far ahead, unless peers have confirmed
-    /// that since.
+    /// The [time of the peers](peers_unix_ms) at the latest reading.
+    peers_ms: Option<u64>,
+    /// The time of the majority that last found this node too far ahead. It is `None` once the peers
+    /// agree with this node.
     opposing_ms: Option<u64>,
 }
 
@@ -128,11 +128,14 @@ pub(super) fn own_lag_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
 /// Returns the latest time that the wall clocks of most nodes have reached, including this node's.
 /// Returns `None` without any reading of a peer's clock.
 pub(super) fn agreed_unix_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
+    Some(peers_unix_ms(cx)?.min(cx.now.unix_ms))
+}
+
+/// Returns the latest time that the wall clocks of at least half of the peers have reached.
+fn peers_unix_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
     let mut times: Vec<u64> = peer_clocks(cx).map(|(_, theirs)| theirs.wall_ms).collect();
-    times.first()?;
-    times.push(cx.now.unix_ms);
     times.sort_unstable();
-    Some(times[(times.len() - 1) / 2].min(cx.now.unix_ms))
+    times.get(times.len() / 2).copied()
 }
 
 /// Returns how far each peer's clock is ahead of this node's wall clock, in milliseconds.
@@ -143,8 +146,8 @@ pub(super) fn offsets<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, i64)> {
         .collect()
 }
 
-/// Asks those of a gossip node's `peers` for the time whose clocks are unknown or disagree with its own.
-/// Nodes with equal data would otherwise exchange no reply.
+/// Asks those of a gossip node's `peers` for the time whose clocks are unknown or disagree with its own,
+/// and all of them while it remembers being outvoted. Nodes with equal data would otherwise exchange no reply.
 pub(super) fn ask_gossip_peers<P: Policy>(cx: &mut Context<P>, peers: &[NodeId]) {
     if !cx.reads_clocks() {
         return;
@@ -153,8 +156,10 @@ pub(super) fn ask_gossip_peers<P: Policy>(cx: &mut Context<P>, peers: &[NodeId])
     let bound_ms = wall_clock_bound_ms(cx);
     let has_few = peer_clocks(cx).nth(GOSSIP_READINGS - 1).is_none();
     let next_ms = now.elapsed_ms + ASK_AGAIN_INTERVALS * cx.config.sync_interval_ms;
+    let is_outvoted = cx.former_clocks.opposing_ms.is_some();
     for &node in peers {
-        let is_doubtful = |theirs: Reading| theirs.wall_ms.abs_diff(now.unix_ms) > bound_ms;
+        let is_doubtful =
+            |theirs: Reading| is_outvoted || theirs.wall_ms.abs_diff(now.unix_ms) > bound_ms;
         if cx.peers().is_reachable(node)
             && let Some(clock) = cx.members.peers.clock_mut(node)
             && clock.next_refresh_ms <= now.elapsed_ms
@@ -186,21 +191,23 @@ pub(super) fn check_removal<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<(
         return Ok(());
     }
     let former = || {
-        let start_ms = cx.former_clocks.agreed_ms;
+        let start_ms = cx.former_clocks.peers_ms;
         let start_ms = start_ms.filter(|_| !cx.is_sole_writer(key))?;
         Some(start_ms.saturating_add(cx.now.elapsed_ms))
     };
+    let Some(peers_ms) = peers_unix_ms(cx).or_else(former) else {
+        return Ok(());
+    };
+    let ahead_ms = cx.now.unix_ms.saturating_sub(peers_ms);
     let bound_ms = wall_clock_bound_ms(cx);
-    match agreed_unix_ms(cx).or_else(former) {
-        Some(agreed_ms) if !has_expired(cx, key, agreed_ms.saturating_add(bound_ms)) => {
-            Err(RequestError::ClockAhead {
-                node: cx.config.node,
-                ahead_ms: cx.now.unix_ms.saturating_sub(agreed_ms),
-                bound_ms,
-            })
-        }
-        _ => Ok(()),
+    if ahead_ms <= bound_ms || has_expired(cx, key, peers_ms) {
+        return Ok(());
     }
+    Err(RequestError::ClockAhead {
+        node: cx.config.node,
+        ahead_ms,
+        bound_ms,
+    })
 }
 
 /// Fails if this node's wall clock is too far ahead to decide which values have expired.
@@ -266,19 +273,22 @@ fn own_lead_ms<P: Policy>(cx: &Context<P>, own: u64, bound_ms: u64) -> Option<u6
     least_of_majority(cx, bound_ms, lead).or_else(former)
 }
 
-/// Updates a gossip node's [`FormerClocks`]. Call this after each new reading.
-pub(super) fn review<P: Policy>(cx: &mut Context<P>) {
-    let Some(agreed_ms) = cx.is_gossip().then(|| agreed_unix_ms(cx)).flatten() else {
+/// Updates a gossip node's [`FormerClocks`] after it has read the clock of `peer`.
+pub(super) fn review<P: Policy>(cx: &mut Context<P>, peer: NodeId) {
+    let Some(peers_ms) = cx.is_gossip().then(|| peers_unix_ms(cx)).flatten() else {
         return;
     };
     let now = cx.now;
     let bound_ms = wall_clock_bound_ms(cx);
     let start_of = |unix_ms: u64| Some(unix_ms.saturating_sub(now.elapsed_ms));
     let lead = |theirs: Reading| now.unix_ms.saturating_sub(theirs.issued_ms);
-    cx.former_clocks.agreed_ms = start_of(agreed_ms);
-    if now.unix_ms - agreed_ms <= bound_ms {
+    cx.former_clocks.peers_ms = start_of(peers_ms);
+    if now.unix_ms.saturating_sub(peers_ms) <= bound_ms {
         cx.former_clocks.opposing_ms = None;
-    } else if let Some(lead_ms) = least_of_majority(cx, bound_ms, lead) {
+    } else if let Some(lead_ms) = least_of_majority(cx, bound_ms, lead)
+        // After a suspension, the older readings are all behind.
+        && peer_clocks(cx).any(|(node, theirs)| node == peer && lead(theirs) > bound_ms)
+    {
         cx.former_clocks.opposing_ms = start_of(now.unix_ms - lead_ms);
     }
 }

@@ -58,10 +58,10 @@ fn skew_within_the_drift_bound_hides_nothing_from_the_other_nodes() {
 
 #[test]
 fn node_that_is_ahead_clears_no_counter_by_writing_it() {
-    for peers in 1..=3 {
+    for (peers, window_ms) in [(1, 20_000), (1, HOUR_MS), (2, HOUR_MS), (3, 20_000)] {
         let mut mesh = Mesh::<ExpiringValue<Hit>>::new(0, peers, config(HOUR_MS));
         for _ in 0..5 {
-            mesh.request(1, hit(key(0), HOUR_MS)).expect("it serves");
+            mesh.request(1, hit(key(0), window_ms)).expect("it serves");
         }
         mesh.start(9, MemoryStorage::default(), DAY_MS);
         while mesh.partition(9).status().entries == 0 {
@@ -128,7 +128,7 @@ fn node_that_is_ahead_and_cut_off_clears_no_counter_of_another_node() {
 /// The monotonic clock of a suspended machine stands still, so its wall clock seems to jump.
 #[test]
 fn last_node_starts_new_counters_after_its_clock_has_jumped() {
-    const WINDOW_MS: u64 = 90_000;
+    const WINDOW_MS: u64 = 10_000;
     let mut mesh = Mesh::<ExpiringValue<Hit>>::new(0, 3, config(HOUR_MS));
     mesh.request(1, hit(key(1), WINDOW_MS)).expect("it serves");
     mesh.request(2, hit(key(2), WINDOW_MS)).expect("it serves");
@@ -166,6 +166,48 @@ fn last_node_that_slow_clocks_have_outvoted_serves_after_a_restart_or_with_a_new
         mesh.run(3_000);
         assert_eq!(mesh.request(1, session(key(0), HOUR_MS)).err(), None);
     }
+}
+
+#[test]
+fn outvoted_nodes_that_agree_serve_once_the_slow_clocks_have_gone() {
+    let mut mesh = Mesh::<Register>::new(0, 2, config(HOUR_MS));
+    (3..=5).for_each(|id| mesh.start(id, MemoryStorage::default(), -DAY_MS));
+    mesh.run(5_000);
+    assert!(mesh.request(1, session(key(0), HOUR_MS)).is_err());
+    (3..=5).for_each(|id| mesh.crash(id));
+    mesh.run(10_000);
+    mesh.isolate([1]);
+    for id in [1, 2] {
+        assert_eq!(mesh.request(id, session(key(0), HOUR_MS)).err(), None);
+    }
+}
+
+#[test]
+fn cut_off_node_whose_slow_clock_was_corrected_starts_new_counters() {
+    let mut mesh = Mesh::<ExpiringValue<Hit>>::new(0, 3, config(HOUR_MS));
+    mesh.request(1, hit(key(0), 10_000)).expect("it serves");
+    mesh.start(9, MemoryStorage::default(), -DAY_MS);
+    mesh.run(3_000);
+    mesh.isolate([9]);
+    mesh.machines.get_mut(&9).expect("it runs").skew_ms = 0;
+    mesh.run(10_000);
+    assert_eq!(mesh.request(9, hit(key(0), 10_000)).err(), None);
+    assert_eq!(total(&mesh.read(9, &key(0)).expect("it serves")), 1);
+}
+
+/// After a suspension, a node's readings of its peers' clocks are all behind its own.
+#[test]
+fn node_serves_if_it_is_cut_off_after_one_peer_has_confirmed_the_jump_of_its_clock() {
+    let mut mesh = Mesh::<Register>::new(0, 6, config(HOUR_MS));
+    mesh.run(3_000);
+    // The other peers still count as reachable.
+    mesh.machines.retain(|id, _| *id <= 2);
+    mesh.machines
+        .values_mut()
+        .for_each(|it| it.skew_ms = DAY_MS);
+    mesh.run(10_000);
+    (2..=6).for_each(|id| mesh.crash(id));
+    assert_eq!(mesh.request(1, session(key(0), HOUR_MS)).err(), None);
 }
 
 #[test]
