@@ -408,3 +408,25 @@ fn returning_node_gets_the_last_of_many_overwrites_and_no_deleted_value() {
         assert_eq!(one, other, "{bytes} bytes");
     }
 }
+
+#[test]
+fn returning_node_gets_no_copy_of_a_small_value_for_each_overwrite() {
+    for (bytes, rounds) in [(200, 100), (900, 40), (900, 400)] {
+        let mut config = config(HOUR_MS);
+        config.chunk_keys = 1;
+        let mut mesh = Mesh::<Register>::new(0, 2, config);
+        mesh.run(1_000);
+        mesh.isolate([2]);
+        for number in (0..rounds).flat_map(|_| 0..3) {
+            let write = RegisterWrite::put(vec![7; bytes]).into_command(key(number));
+            mesh.request(1, write).expect("the node serves");
+        }
+        mesh.run(1_000);
+        let before = mesh.bytes;
+        mesh.isolate([]);
+        let events = mesh.partition(1).status().context.event_count();
+        mesh.settle(600_000, |it| it.status().context.event_count() == events);
+        let copies = (mesh.bytes - before) / (3 * bytes);
+        assert!(copies < rounds / 3, "{copies} copies of {bytes} bytes");
+    }
+}

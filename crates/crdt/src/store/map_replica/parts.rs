@@ -146,8 +146,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 
 impl Traced<'_> {
     /// Returns the traced events of `key` besides the `named` ones. Each further reply that names one
-    /// would cost `repeated_bytes`. If there are too many, it returns some for a large
-    /// value, and none for a small one.
+    /// would cost `repeated_bytes`. If there are too many, it returns some of them, or none if that
+    /// costs nothing.
     fn others_of(&self, key: &impl Hash, named: &[Dot], repeated_bytes: usize) -> Others {
         let limit = (repeated_bytes / VALUE_BYTES_PER_EVENT).max(MAX_OTHER_EVENTS);
         let mut dots = Vec::new();
@@ -158,7 +158,7 @@ impl Traced<'_> {
             dots.extend(all.filter(is_other).take(limit + 1));
         }
         let are_all = dots.len() <= limit;
-        if !are_all && limit == MAX_OTHER_EVENTS {
+        if !are_all && repeated_bytes == 0 {
             dots.clear();
         }
         Others { dots, are_all }
