@@ -329,6 +329,22 @@ fn node_with_concurrent_values_catches_up_under_writes() {
 }
 
 #[test]
+fn gossip_node_with_slow_commits_catches_up_on_a_fast_link() {
+    let cases = [
+        (30_341, Values::Causal, 3, Trouble::Wipe),
+        (30_630, Values::Lww, 6, Trouble::Absence),
+    ];
+    assert_all_pass(cases.map(|(seed, values, nodes, trouble)| Plan {
+        seed,
+        values,
+        nodes,
+        latency_ms: 1,
+        commit_ms: 20,
+        ..Plan::new(Store::Gossip, 1_000, 1 << 20, trouble)
+    }));
+}
+
+#[test]
 fn distant_node_catches_up_at_the_rate_that_the_writes_leave() {
     let plans = Store::ALL.into_iter().flat_map(|store| {
         [(false, 100, 50_000), (true, 200, 200_000)].map(|(is_wiped, mbit, bytes)| Plan {

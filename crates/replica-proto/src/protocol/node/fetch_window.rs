@@ -76,6 +76,13 @@ impl<P: Policy> Node<P> {
         // The least room must not let a slow link with small chunks ask for several.
         let arrived = self.window.room.acknowledged(rule, now_ms);
         let share = share.min(arrived.max(self.config.chunk_bytes));
+        // Each request and each reply waits for a commit. A gossip node has no second partition that
+        // would keep the link busy meanwhile.
+        let wait_ms = if self.config.gossip.is_some() {
+            self.window.timeout.silent_ms()
+        } else {
+            0
+        };
         waiting.sort_unstable();
         for (_, id) in waiting {
             // A second request keeps the link busy while a reply is joined, or its source is silent.
@@ -88,7 +95,7 @@ impl<P: Policy> Node<P> {
                 // The rate limit of a learner counts single chunks.
                 let further = match partition.state() {
                     State::Copying => 0,
-                    _ => self.flow.links.round_trip_ms(source) / MS_PER_CHUNK,
+                    _ => wait_ms.max(self.flow.links.round_trip_ms(source)) / MS_PER_CHUNK,
                 };
                 let room = share.min(self.config.chunk_bytes.saturating_mul(1 + further as usize));
                 partition.send_bulk_request(room, self.window.timeout, self.now);

@@ -81,6 +81,11 @@ impl Timeout {
         (first_ms << self.doublings).max(SILENCE_FACTOR * self.total_ms)
     }
 
+    /// Returns for how long the recent replies have kept their requests waiting without progress.
+    pub(crate) const fn silent_ms(self) -> u64 {
+        self.silent_ms
+    }
+
     pub(super) const fn has_backed_off(self) -> bool {
         self.doublings > 0
     }
