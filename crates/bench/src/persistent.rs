@@ -1,4 +1,4 @@
-//! The persistent lattices beside `SetUnion` and `MapOf`, whose clones copy every element.
+//! The persistent lattices beside `SetUnion` and `MapOf`.
 
 use crdt::Lattice;
 use crdt::lattice::persistent::{PersistentMap, PersistentSet};

@@ -1,4 +1,4 @@
-//! Code that is common to the sorted maps that store their entries in chunks.
+//! Code that is common to the sorted maps that store their entries in chunks or leaves.
 
 use core::ops::{Bound, RangeBounds};
 

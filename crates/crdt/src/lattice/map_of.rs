@@ -1,11 +1,12 @@
 //! A grow-only map whose values are lattices.
 
-use alloc::collections::{BTreeMap, btree_map};
+use alloc::vec::{self, Vec};
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
 use core::ops::RangeBounds;
 
+use crate::collections::shared_tree::{Iter, SharedTree};
 use crate::lattice::shared::{map_changes, map_readers};
 use crate::lattice::{Difference, Lattice, product_order};
 use crate::memory_use::{MemoryUse, tree_bytes};
@@ -24,7 +25,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// the same encoding.
 ///
 /// **Cost.** A join takes O(log n) for each entry of the other map, plus the joins of the values.
-/// The map adds no metadata.
+/// A clone copies up to 32 entries and shares the others, and so does each later change of a shared
+/// entry. A difference skips what two clones still share. The map adds no metadata.
 ///
 /// ```
 /// use crdt::lattice::{MapOf, Max};
@@ -41,22 +43,21 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// ```
 ///
 /// **Not for** maps that need to remove keys. Use [`LwwMap`](crate::LwwMap) or
-/// [`CausalMap`](crate::store::CausalMap) instead. Both also offer cheap snapshots and report which
-/// keys a join changed.
+/// [`CausalMap`](crate::store::CausalMap) instead. Both also report which keys a join changed.
 ///
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (functions to a lattice).
 #[doc(alias("GMap", "grow-only map"))]
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct MapOf<K, L> {
-    entries: BTreeMap<K, L>,
+    entries: SharedTree<K, L>,
 }
 
 impl<K, L> MapOf<K, L> {
     /// Creates an empty map.
     pub const fn new() -> Self {
         Self {
-            entries: BTreeMap::new(),
+            entries: SharedTree::new(),
         }
     }
 }
@@ -66,17 +67,15 @@ impl<K: Ord, L> MapOf<K, L> {
 
     /// Iterates over the entries whose keys are in `range`, in key order.
     ///
-    /// Keys with a bottom value are not included. Finding the first entry takes O(log n).
-    ///
-    /// # Panics
-    /// If the range ends before it starts, as [`BTreeMap::range`] does.
+    /// Keys with a bottom value are not included. Finding the first entry takes O(log n). The
+    /// iterator is empty if the bounds are reversed.
     pub fn range<Q, R>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &L)>
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
         R: RangeBounds<Q>,
     {
-        self.entries.range(range)
+        self.entries.range(&range)
     }
 
     /// Estimates the memory that the map uses. Takes O(n).
@@ -105,12 +104,25 @@ impl<K: Ord + Clone, L: Lattice> MapOf<K, L> {
                 let mut value = L::default();
                 let delta = mutate(&mut value);
                 if value != L::default() {
-                    self.entries.insert(key.clone(), value);
+                    self.entries.insert_new(key.clone(), value);
                 }
                 delta
             }
         };
-        [(key, delta)].into_iter().collect()
+        if delta == L::default() {
+            return Self::new();
+        }
+        let entries = SharedTree::from_ascending(alloc::vec![(key, delta)]);
+        Self { entries }
+    }
+
+    /// Joins a value other than bottom into `key`. Returns `true` if the map changed.
+    fn join_entry(&mut self, key: K, value: L) -> bool {
+        if let Some(mine) = self.entries.get_mut(&key) {
+            return mine.join_owned(value);
+        }
+        self.entries.insert_new(key, value);
+        true
     }
 }
 
@@ -127,11 +139,11 @@ impl<K, L> Default for MapOf<K, L> {
 impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for MapOf<K, L> {
     fn join(&mut self, other: &Self) -> bool {
         let mut grew = false;
-        for (key, theirs) in &other.entries {
+        for (key, theirs) in other {
             match self.entries.get_mut(key) {
                 Some(mine) => grew |= mine.join(theirs),
                 None => {
-                    self.entries.insert(key.clone(), theirs.clone());
+                    self.entries.insert_new(key.clone(), theirs.clone());
                     grew = true;
                 }
             }
@@ -141,11 +153,8 @@ impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for MapOf<K, L> {
 
     fn join_owned(&mut self, other: Self) -> bool {
         let mut grew = false;
-        for (key, theirs) in other.entries {
-            grew |= match self.entries.get_mut(&key) {
-                Some(mine) => mine.join_owned(theirs),
-                None => self.entries.insert(key, theirs).is_none(),
-            };
+        for (key, theirs) in other {
+            grew |= self.join_entry(key, theirs);
         }
         grew
     }
@@ -153,14 +162,17 @@ impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for MapOf<K, L> {
 
 impl<K: Ord + Clone + fmt::Debug, L: Difference> Difference for MapOf<K, L> {
     fn difference(&self, other: &Self) -> Self {
-        let lacking = self.entries.iter().map(|(key, mine)| {
-            let lacking = match other.entries.get(key) {
-                Some(theirs) => mine.difference(theirs),
-                None => mine.clone(),
-            };
-            (key.clone(), lacking)
-        });
-        lacking.collect()
+        let mut entries = Vec::new();
+        self.entries
+            .all_beside(&other.entries, |key, mine, theirs| {
+                let lacking = theirs.map_or_else(|| mine.clone(), |theirs| mine.difference(theirs));
+                if lacking != L::default() {
+                    entries.push((key.clone(), lacking));
+                }
+                true
+            });
+        let entries = SharedTree::from_ascending(entries);
+        Self { entries }
     }
 }
 
@@ -168,7 +180,7 @@ impl<K: Ord, L: PartialOrd> PartialOrd for MapOf<K, L> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         let mut shared = 0;
         let mut order = Ordering::Equal;
-        for (key, mine) in &self.entries {
+        for (key, mine) in self {
             let of_key = match other.entries.get(key) {
                 Some(theirs) => {
                     shared += 1;
@@ -187,7 +199,7 @@ impl<K: Ord, L: PartialOrd> PartialOrd for MapOf<K, L> {
 }
 
 /// Builds a map from entries. If a key occurs more than once, its values are joined.
-impl<K: Ord, L: Lattice> FromIterator<(K, L)> for MapOf<K, L> {
+impl<K: Ord + Clone, L: Lattice> FromIterator<(K, L)> for MapOf<K, L> {
     fn from_iter<I: IntoIterator<Item = (K, L)>>(iter: I) -> Self {
         let mut map = Self::default();
         map.extend(iter);
@@ -199,28 +211,28 @@ impl<K: Ord, L: Lattice> FromIterator<(K, L)> for MapOf<K, L> {
 ///
 /// This returns no delta. If you need one, collect the entries into a separate map and join that
 /// map.
-impl<K: Ord, L: Lattice> Extend<(K, L)> for MapOf<K, L> {
+impl<K: Ord + Clone, L: Lattice> Extend<(K, L)> for MapOf<K, L> {
     fn extend<I: IntoIterator<Item = (K, L)>>(&mut self, iter: I) {
         for (key, value) in iter {
             if value != L::default() {
-                self.entries.entry(key).or_default().join(&value);
+                self.join_entry(key, value);
             }
         }
     }
 }
 
-impl<K, L> IntoIterator for MapOf<K, L> {
+impl<K: Clone, L: Clone> IntoIterator for MapOf<K, L> {
     type Item = (K, L);
-    type IntoIter = btree_map::IntoIter<K, L>;
+    type IntoIter = vec::IntoIter<(K, L)>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.entries.into_iter()
+        self.entries.into_vec().into_iter()
     }
 }
 
 impl<'a, K, L> IntoIterator for &'a MapOf<K, L> {
     type Item = (&'a K, &'a L);
-    type IntoIter = btree_map::Iter<'a, K, L>;
+    type IntoIter = Iter<'a, K, L>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.entries.iter()
@@ -241,7 +253,7 @@ impl<K: fmt::Display, L: fmt::Display> fmt::Display for MapOf<K, L> {
 
 #[cfg(feature = "serde")]
 mod wire {
-    use super::MapOf;
+    use super::{MapOf, SharedTree};
     use crate::codec::InvalidBytes;
     use crate::lattice::Lattice;
     use alloc::vec::Vec;
@@ -249,13 +261,13 @@ mod wire {
 
     impl<K: Serialize, L: Serialize> Serialize for MapOf<K, L> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            serializer.collect_seq(&self.entries)
+            serializer.collect_seq(self)
         }
     }
 
     impl<'de, K, L> Deserialize<'de> for MapOf<K, L>
     where
-        K: Ord + Deserialize<'de>,
+        K: Ord + Clone + Deserialize<'de>,
         L: Lattice + Deserialize<'de>,
     {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -266,7 +278,7 @@ mod wire {
             }
             // A join would copy each value once for every map around it.
             Ok(Self {
-                entries: entries.into_iter().collect(),
+                entries: SharedTree::from_ascending(entries),
             })
         }
     }

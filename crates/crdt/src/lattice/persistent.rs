@@ -24,6 +24,8 @@
 //! The other types of this crate are designed to join deltas and states from other processes. Such
 //! states share no subtrees with the local state.
 //!
+//! - [`SetUnion`](crate::lattice::SetUnion) and [`MapOf`](crate::lattice::MapOf) only grow, so a much
+//!   smaller B-tree lets their clones share nodes.
 //! - [`OrMap`](crate::OrMap) and [`LwwMap`](crate::LwwMap) store sorted chunks and join two maps in
 //!   place in one ordered pass, which is faster than inserting into a B-tree entry by entry. Their
 //!   clones share unchanged chunks.

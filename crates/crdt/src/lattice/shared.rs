@@ -122,7 +122,9 @@ macro_rules! map_changes {
         /// returns the delta. A missing key starts as bottom.
         ///
         /// `change` builds no delta, so this suits a struct of lattices. It cannot lower the value.
-        /// The copy takes time linear in the value; [`update`](Self::update) avoids it.
+        /// The copy of a [`SetUnion`](crate::lattice::SetUnion) or a map of lattices shares most
+        /// entries, so the call takes O(log n) for each changed one. With other large values,
+        /// [`update`](Self::update) avoids the copy.
         #[must_use = "the delta is what other replicas join"]
         pub fn change(&mut self, key: K, change: impl FnOnce(&mut L)) -> Self {
             let Ok(delta) = self.try_change(key, |value| {
@@ -148,32 +150,4 @@ macro_rules! map_changes {
     };
 }
 
-/// Defines the read methods of a set of `T` that is stored in the field `elements`.
-macro_rules! set_readers {
-    () => {
-        /// Returns `true` if the set contains `element`. Takes O(log n).
-        pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
-        where
-            T: Borrow<Q>,
-        {
-            self.elements.contains(element)
-        }
-
-        /// Iterates over the elements in ascending order.
-        pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
-            self.elements.iter()
-        }
-
-        /// Returns the number of elements.
-        pub fn len(&self) -> usize {
-            self.elements.len()
-        }
-
-        /// Returns `true` if the set has no elements.
-        pub fn is_empty(&self) -> bool {
-            self.elements.is_empty()
-        }
-    };
-}
-
-pub(crate) use {extremes_from, greatest_wins, map_changes, map_readers, set_readers};
+pub(crate) use {extremes_from, greatest_wins, map_changes, map_readers};

@@ -240,26 +240,32 @@ impl<T: fmt::Display> fmt::Display for TwoPhaseSet<T> {
 mod wire {
     use super::TwoPhaseSet;
     use crate::codec::InvalidBytes;
-    use crate::lattice::SetUnion;
+    use alloc::collections::BTreeSet;
     use serde::{Deserialize, Deserializer};
+
+    fn set<'de, D: Deserializer<'de>, T>(deserializer: D) -> Result<BTreeSet<T>, D::Error>
+    where
+        T: Ord + Deserialize<'de>,
+    {
+        crate::codec::wire::ascending(deserializer, "a set").map(BTreeSet::from_iter)
+    }
 
     impl<'de, T: Ord + Deserialize<'de>> Deserialize<'de> for TwoPhaseSet<T> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             #[derive(Deserialize)]
             #[serde(bound = "T: Ord + Deserialize<'de>")]
             struct Wire<T> {
-                inserted: SetUnion<T>,
-                removed: SetUnion<T>,
+                #[serde(deserialize_with = "set")]
+                inserted: BTreeSet<T>,
+                #[serde(deserialize_with = "set")]
+                removed: BTreeSet<T>,
             }
             let Wire { inserted, removed } = Wire::deserialize(deserializer)?;
-            if inserted.iter().any(|element| removed.contains(element)) {
+            if !inserted.is_disjoint(&removed) {
                 let error = InvalidBytes::Obsolete("a removed element among the inserted");
                 return Err(serde::de::Error::custom(error));
             }
-            Ok(Self {
-                inserted: inserted.into_elements(),
-                removed: removed.into_elements(),
-            })
+            Ok(Self { inserted, removed })
         }
     }
 }

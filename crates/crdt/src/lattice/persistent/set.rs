@@ -9,7 +9,6 @@ use im::OrdSet;
 use im::ordset::DiffItem;
 
 use super::is_much_smaller;
-use crate::lattice::shared::set_readers;
 use crate::lattice::{Difference, Lattice, product_order};
 
 /// A grow-only set whose clones take constant time and share their elements.
@@ -50,7 +49,28 @@ impl<T: Ord> PersistentSet<T> {
         Self::default()
     }
 
-    set_readers!();
+    /// Returns `true` if the set contains `element`. Takes O(log n).
+    pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
+    where
+        T: Borrow<Q>,
+    {
+        self.elements.contains(element)
+    }
+
+    /// Iterates over the elements in ascending order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
+        self.elements.iter()
+    }
+
+    /// Returns the number of elements.
+    pub fn len(&self) -> usize {
+        self.elements.len()
+    }
+
+    /// Returns `true` if the set has no elements.
+    pub fn is_empty(&self) -> bool {
+        self.elements.is_empty()
+    }
 }
 
 impl<T: Ord + Clone> PersistentSet<T> {
