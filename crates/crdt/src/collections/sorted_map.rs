@@ -19,6 +19,7 @@ use core::slice;
 use smallvec::SmallVec;
 
 use crate::collections::chunked::{self, impl_by_entries};
+use crate::collections::{advance_to, count_before};
 use crate::memory_use::spilled_bytes;
 
 /// The maximum number of entries in a chunk. It is large enough to keep the list of chunks short,
@@ -154,6 +155,34 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
         let bounds = chunked::bounds(&bounds, self.chunks.len(), |key: &Q| self.find(key));
         let entries = chunked::between(self.chunks.as_slice(), bounds, |it| it.entries.as_slice());
         entries.map(|(key, value)| (key, value))
+    }
+
+    /// Iterates over the entries, each with the value of its key in `other`. With `skips_shared`, it
+    /// leaves out the chunks that both maps share.
+    pub(crate) fn beside<'a>(
+        &'a self,
+        other: &'a Self,
+        skips_shared: bool,
+    ) -> impl Iterator<Item = (&'a K, &'a V, Option<&'a V>)> {
+        let mut rest = other.chunks.as_slice();
+        let is_unshared = move |own: &&Chunk<K, V>| {
+            let is_same = |theirs: &Chunk<K, V>| Arc::ptr_eq(&own.entries, &theirs.entries);
+            if !rest.first().is_some_and(is_same) {
+                rest = &rest[count_before(rest, |theirs| theirs.first < own.first)..];
+            }
+            let is_shared = rest.first().is_some_and(is_same);
+            rest = &rest[usize::from(is_shared)..];
+            !(is_shared && skips_shared)
+        };
+        let mut theirs: &[(K, V)] = &[];
+        let entries = self.chunks.iter().filter(is_unshared).flatten();
+        entries.map(move |(key, value)| {
+            if theirs.last().is_none_or(|last| last.0 < *key) {
+                let (chunk, at) = other.find(key).unwrap_or_else(|place| place);
+                theirs = other.chunks.get(chunk).map_or(&[], |it| &it.entries[at..]);
+            }
+            (key, value, advance_to(&mut theirs, key))
+        })
     }
 
     /// Returns the location of `key`, or as an error the location at which to insert it.

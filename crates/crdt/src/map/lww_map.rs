@@ -8,6 +8,7 @@ mod wire;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use core::ops::RangeBounds;
 
 use crate::clock::Timestamp;
@@ -37,7 +38,7 @@ use crate::register::lww_order::LwwWrite;
 ///
 /// **Cost.** Lookups and writes take O(log n). A join makes one pass over both maps, or takes
 /// O(m log n) if the other map has a much smaller size m. Entries are stored in chunks that clones
-/// share, and a join skips shared chunks. The map stores a timestamp for each key, and a tombstone
+/// share, and joins and differences skip those. The map stores a timestamp for each key, and a tombstone
 /// for each removed key until it is purged. The [`difference`](Difference::difference) to a map
 /// with a lower `p` contains every entry at or below this map's `p`.
 ///
@@ -68,7 +69,7 @@ use crate::register::lww_order::LwwWrite;
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.1, applied to each key. Purging is specific to this crate.
 #[doc(alias = "last-writer-wins map")]
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
     /// All tombstones at or below this timestamp have been purged.
@@ -77,6 +78,9 @@ pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
     /// Number of entries that are not tombstones.
     #[cfg_attr(feature = "serde", serde(skip))]
     visible: usize,
+    /// The highest timestamp of an entry, or of one that a purge has dropped.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    latest: Timestamp,
 }
 
 /// The error returned by [`LwwMap::join_checked`] when the other map is too stale to join.
@@ -131,13 +135,11 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
     }
 
     /// Returns the timestamp that a clock must observe, so that its next write wins on any key.
-    /// Takes O(n).
     ///
     /// This is the highest timestamp of any value, tombstone or purge, or 0 if there is none.
     #[doc(alias = "max_timestamp")]
     pub fn latest_timestamp(&self) -> Timestamp {
-        let timestamps = self.writes().map(|(_, write)| write.timestamp);
-        timestamps.fold(self.purged_up_to.unwrap_or_default(), Timestamp::max)
+        self.latest.max(self.purged_up_to.unwrap_or_default())
     }
 
     /// Iterates over the last write of each key, in key order. A tombstone has the value `None`.
@@ -239,17 +241,25 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         self.purged_up_to >= Some(timestamp)
     }
 
+    /// Returns `purged_up_to` and `latest`.
+    const fn times(&self) -> (Option<Timestamp>, Timestamp) {
+        (self.purged_up_to, self.latest)
+    }
+
     /// Iterates over the entries in key order, including tombstones.
     pub(crate) fn writes(&self) -> impl Iterator<Item = (&K, &LwwWrite<V>)> {
         self.entries.iter()
     }
 
-    /// Sets or deletes the entry of `key`, whatever its timestamp.
+    /// Sets or deletes the entry of `key`, whatever its timestamp. This never lowers `latest`.
     fn set(&mut self, key: K, write: Option<LwwWrite<V>>) {
         let is_visible = |write: &LwwWrite<V>| write.value.is_some();
         self.visible += usize::from(write.as_ref().is_some_and(is_visible));
         let old = match write {
-            Some(write) => self.entries.insert(key, write),
+            Some(write) => {
+                self.latest = self.latest.max(write.timestamp);
+                self.entries.insert(key, write)
+            }
             None => self.entries.remove(&key),
         };
         self.visible -= usize::from(old.as_ref().is_some_and(is_visible));
@@ -260,19 +270,13 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         let past = |write: &LwwWrite<V>, mine, theirs: Option<Timestamp>| {
             mine < theirs && Some(write.timestamp) <= theirs
         };
-        let searches = other.entries.is_much_larger_than(&self.entries);
-        let mut theirs = other.entries.iter().peekable();
-        self.entries.iter().filter(move |&(key, mine)| {
-            let held = if searches {
-                other.entries.get(key)
-            } else {
-                while theirs.next_if(|(k, _)| *k < key).is_some() {}
-                let next = theirs.peek().filter(|(k, _)| *k == key);
-                next.map(|(_, write)| *write)
-            };
+        // A purge that only this map has made would drop even the entries that `other` shares.
+        let pairs = (self.entries).beside(&other.entries, self.purged_up_to <= other.purged_up_to);
+        pairs.filter_map(move |(key, mine, held)| {
             let counts = |held: &&LwwWrite<V>| !past(held, other.purged_up_to, self.purged_up_to);
-            !past(mine, self.purged_up_to, other.purged_up_to)
-                && held.filter(counts).is_none_or(|held| mine > held)
+            let is_lacked = !past(mine, self.purged_up_to, other.purged_up_to)
+                && held.filter(counts).is_none_or(|held| mine > held);
+            is_lacked.then_some((key, mine))
         })
     }
 
@@ -302,6 +306,7 @@ impl<K: Ord + Clone, V: Ord + Clone> Default for LwwMap<K, V> {
             purged_up_to: None,
             entries: SortedMap::default(),
             visible: 0,
+            latest: Timestamp(0),
         }
     }
 }
@@ -312,7 +317,7 @@ where
     V: Ord + Clone + fmt::Debug,
 {
     fn join(&mut self, other: &Self) -> bool {
-        self.merge(other.purged_up_to, ops::untold, |entries, winners| {
+        self.merge(other.times(), ops::untold, |entries, winners| {
             entries.merge_with(&other.entries, winners)
         })
     }
@@ -339,6 +344,20 @@ where
             out.purged_up_to = self.purged_up_to;
         }
         out
+    }
+}
+
+impl<K: Ord + Clone, V: Ord + Clone> PartialEq for LwwMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.purged_up_to == other.purged_up_to && self.entries == other.entries
+    }
+}
+
+impl<K: Ord + Clone, V: Ord + Clone> Eq for LwwMap<K, V> {}
+
+impl<K: Ord + Clone + Hash, V: Ord + Clone + Hash> Hash for LwwMap<K, V> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.purged_up_to, &self.entries).hash(state);
     }
 }
 

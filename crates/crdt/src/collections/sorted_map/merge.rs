@@ -54,7 +54,7 @@ pub(crate) enum Fresh<V> {
 
 impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
     /// Whether searching for each entry of `other` is faster than one pass over both.
-    pub(crate) const fn is_much_larger_than(&self, other: &Self) -> bool {
+    const fn is_much_larger_than(&self, other: &Self) -> bool {
         other.len * SEARCH_FROM < self.len
     }
 

@@ -451,3 +451,26 @@ fn search_by_quarters_agrees_with_binary_search_at_every_length() {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn beside_pairs_each_entry_and_skips_only_equal_ones(
+        start: Twin,
+        changes in prop::collection::vec(any::<(bool, u8, Option<u8>)>(), 0..40),
+    ) {
+        let first = Tiny::from_ascending(start);
+        let mut maps = [first.clone(), first];
+        for (side, key, value) in changes {
+            let map = &mut maps[usize::from(side)];
+            match value {
+                Some(value) => map.insert(key, value),
+                None => map.remove(&key),
+            };
+        }
+        let [own, other] = &maps;
+        let all = || own.iter().map(|(key, value)| (key, value, other.get(key)));
+        prop_assert!(own.beside(other, false).eq(all()));
+        let differs = |it: &(_, &u8, Option<&u8>)| it.2 != Some(it.1);
+        prop_assert!(own.beside(other, true).filter(differs).eq(all().filter(differs)));
+    }
+}

@@ -89,6 +89,7 @@ where
             Err(place) => _ = self.entries.insert_at(place, key.clone(), write.clone()),
         }
         self.visible += usize::from(write.value.is_some());
+        self.latest = self.latest.max(write.timestamp);
         Self::of_ascending([(key, write)])
     }
 
@@ -97,7 +98,7 @@ where
     /// The result is the same as with [`join`](Lattice::join), but entries are moved instead of
     /// cloned unless `other` shares them with another map.
     pub fn join_owned(&mut self, other: Self) -> bool {
-        self.merge(other.purged_up_to, untold, |entries, winners| {
+        self.merge(other.times(), untold, |entries, winners| {
             entries.merge_owned(other.entries, winners)
         })
     }
@@ -155,7 +156,7 @@ where
             let change = Change::between(usize::from(was), usize::from(is));
             report.note(key.clone(), change);
         };
-        report.grew = self.merge(other.purged_up_to, tell, |entries, winners| {
+        report.grew = self.merge(other.times(), tell, |entries, winners| {
             entries.merge_with(&other.entries, winners)
         });
         if !dropped.is_empty() {
@@ -277,14 +278,14 @@ where
         self.entries.retain(keep)
     }
 
-    /// Joins the entries of a map that has purged up to `purged_up_to`.
+    /// Joins the entries of a map with the given [times](Self::times).
     ///
     /// For each key that takes the other map's entry, in order, calls `tell` with the key, whether
     /// it had a value, and whether it has one now. A key that the other map's purge drops first
     /// counts as having had no value.
     pub(super) fn merge<F>(
         &mut self,
-        purged_up_to: Option<Timestamp>,
+        (purged_up_to, latest): (Option<Timestamp>, Timestamp),
         tell: F,
         merge: impl FnOnce(&mut SortedMap<K, LwwWrite<V>>, &mut Winners<F>) -> bool,
     ) -> bool {
@@ -309,19 +310,23 @@ where
         let changed = merge(&mut self.entries, &mut winners);
         self.visible = winners.visible;
         self.purged_up_to = self.purged_up_to.max(purged_up_to);
+        self.latest = self.latest.max(latest);
         changed || advances
     }
 
     pub(super) fn of_ascending(entries: impl IntoIterator<Item = (K, LwwWrite<V>)>) -> Self {
         let mut visible = 0;
-        let entries = entries
-            .into_iter()
-            .inspect(|(_, write)| visible += usize::from(write.value.is_some()));
+        let mut latest = Timestamp(0);
+        let entries = entries.into_iter().inspect(|(_, write)| {
+            visible += usize::from(write.value.is_some());
+            latest = latest.max(write.timestamp);
+        });
         let entries = SortedMap::from_ascending(entries);
         Self {
             purged_up_to: None,
             entries,
             visible,
+            latest,
         }
     }
 }

@@ -23,14 +23,15 @@ where
         let mut map = Self {
             purged_up_to: wire.purged_up_to,
             entries: wire.entries,
-            visible: 0,
+            ..Self::default()
         };
         for (_, write) in map.entries.iter() {
             if write.value.is_none() && map.is_past(write.timestamp) {
                 return Err(D::Error::custom(InvalidBytes::Obsolete("a tombstone")));
             }
+            map.visible += usize::from(write.value.is_some());
+            map.latest = map.latest.max(write.timestamp);
         }
-        map.visible = map.iter().count();
         Ok(map)
     }
 }
