@@ -8,6 +8,7 @@ mod delta_buffer;
 mod depth;
 mod formats;
 mod golden;
+mod growth;
 mod habits;
 mod hostile_views;
 mod identities;

@@ -59,7 +59,8 @@ use progress::{Progress, counts, covers};
 /// must call [`recover`](Self::recover).
 ///
 /// **Cost.** A write takes O(log n), and so does each entry of a message or a purge. The index that
-/// allows this holds up to two more copies of each key. Until
+/// allows this copies the keys of recent writes, of tombstones and of their neighbours. A message that
+/// later ones have overtaken, or one for a member that recovers, can take a pass over the map. Until
 /// [`take_changes`](Self::take_changes) is called, a replica keeps a copy of its changed entries,
 /// up to half of the map. A message holds the entries that its recipient has not acknowledged, and
 /// three integers for each pair of members. A clone shares its entries with the original; use it
@@ -324,7 +325,7 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwReplica<K, V> {
     ) -> Self {
         progress.has_checksum = true;
         Self {
-            map: Entries::new(map),
+            map: Entries::new(map, &progress),
             unsaved: Unsaved::nothing(&progress, phase, &diverged),
             progress,
             phase,

@@ -1,14 +1,13 @@
 //! `PersistentSet` and `PersistentMap`, compared with `SetUnion` and `MapOf`.
 
 use crate::application::register::formats::assert_round_trips;
+use crate::growth::{Counted, work_of};
 use crdt::encoding::{decode, encode};
 use crdt::lattice::persistent::{OrdMap, PersistentMap, PersistentSet};
 use crdt::lattice::{Difference, MapOf, Max, SetUnion};
 use crdt::laws::{Choice, History, Script, Subject, check_script};
 use crdt::{Lattice, ReplicaId};
 use proptest::prelude::*;
-use std::cell::Cell;
-use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 type Tags = PersistentMap<u16, PersistentSet<u16>>;
@@ -128,48 +127,20 @@ fn map_of_sets_obeys_the_laws_under_quickcheck() {
     quickcheck::QuickCheck::new().tests(16).quickcheck(holds);
 }
 
-thread_local! {
-    static WORK: Cell<usize> = const { Cell::new(0) };
-}
-
-/// A key that counts its comparisons and clones.
-#[derive(Debug, PartialEq, Eq)]
-struct Counted(u32);
-
-impl Clone for Counted {
-    fn clone(&self) -> Self {
-        WORK.set(WORK.get() + 1);
-        Self(self.0)
-    }
-}
-
-impl Ord for Counted {
-    fn cmp(&self, other: &Self) -> Ordering {
-        WORK.set(WORK.get() + 1);
-        self.0.cmp(&other.0)
-    }
-}
-
-impl PartialOrd for Counted {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
 /// Changes two relatives and syncs them, many times. Each round must cost far less than a pass.
 fn assert_rounds_are_cheap<L: Difference>(mut a: L, change: impl Fn(&mut L, u32) -> L) {
-    WORK.set(0);
+    assert_eq!(work_of(|| drop(a.clone())), 0, "a snapshot copies nothing");
     let mut b = a.clone();
-    assert_eq!(WORK.get(), 0, "a snapshot copies nothing");
     for round in 0..50 {
         let of_a = change(&mut a, round * 794 + 1);
         let of_b = change(&mut b, 39_999 - round * 612);
-        WORK.set(0);
-        assert_eq!(a.partial_cmp(&b), None);
-        assert_eq!(a.difference(&b), of_a);
-        assert!(!b.join(&of_b));
-        assert!(a.join(&b) && b.join(&a) && a == b);
-        assert!(WORK.get() < 500, "round {round}: {}", WORK.get());
+        let work = work_of(|| {
+            assert_eq!(a.partial_cmp(&b), None);
+            assert_eq!(a.difference(&b), of_a);
+            assert!(!b.join(&of_b));
+            assert!(a.join(&b) && b.join(&a) && a == b);
+        });
+        assert!(work < 500, "round {round}: {work}");
     }
 }
 

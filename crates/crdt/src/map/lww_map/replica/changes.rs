@@ -127,6 +127,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         }
         self.progress.learn(logged);
         self.progress.own.clone_from(&logged.own);
+        self.map.trim_index(&self.progress);
         if !is_same_view || self.phase.can_become(changes.phase) {
             self.phase = changes.phase;
         }

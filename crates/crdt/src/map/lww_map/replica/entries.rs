@@ -1,12 +1,17 @@
-//! A replica's map, with the index that follows its changes.
+//! A replica's map, with the index and the checksum that follow its changes.
+
+#[cfg(test)]
+mod tests;
 
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
+use super::checksum::Checksum;
 use super::index::Index;
-use crate::causal::MergeReport;
-use crate::causal::Promises;
+use super::progress::Progress;
+use crate::causal::{Change, MergeReport, Promises};
 use crate::clock::Timestamp;
+use crate::collections::sorted_map::SortedMap;
 use crate::map::LwwMap;
 use crate::register::lww_order::LwwWrite;
 
@@ -16,19 +21,29 @@ pub(super) struct Entries<K: Ord + Clone, V: Ord + Clone> {
     map: LwwMap<K, V>,
     #[cfg_attr(feature = "serde", serde(skip))]
     index: Index<K>,
+    #[cfg_attr(feature = "serde", serde(skip))]
+    checksum: Checksum<K>,
 }
 
 /// What a join has replaced.
 pub(super) struct Replaced<K, V> {
     /// The keys whose entries have changed, each with its previous entry.
     pub(super) entries: Vec<(K, Option<LwwWrite<V>>)>,
-    purged_up_to: Option<Timestamp>,
+    times: (Option<Timestamp>, Timestamp),
 }
 
 impl<K: Ord + Clone, V: Ord + Clone> Entries<K, V> {
-    pub(super) fn new(map: LwwMap<K, V>) -> Self {
-        let index = Index::of(map.writes());
-        Self { map, index }
+    pub(super) fn new(map: LwwMap<K, V>, progress: &Progress) -> Self {
+        Self {
+            index: Index::of(&map, progress.floor()),
+            checksum: Checksum::of(&map),
+            map,
+        }
+    }
+
+    /// Lets the index drop the values that all members have.
+    pub(super) fn trim_index(&mut self, progress: &Progress) {
+        self.index.trim(self.map.entries.len(), || progress.floor());
     }
 
     pub(super) const fn map(&self) -> &LwwMap<K, V> {
@@ -37,7 +52,7 @@ impl<K: Ord + Clone, V: Ord + Clone> Entries<K, V> {
 
     /// Returns the checksum of the values.
     pub(super) const fn checksum(&self) -> u32 {
-        self.index.checksum().value()
+        self.checksum.value()
     }
 
     /// Iterates in any order over the keys and timestamps of the entries that `row` does not cover.
@@ -45,7 +60,7 @@ impl<K: Ord + Clone, V: Ord + Clone> Entries<K, V> {
         &'a self,
         row: &'a Promises,
     ) -> impl Iterator<Item = (&'a K, Timestamp)> {
-        self.index.beyond(row)
+        self.index.beyond(&self.map, row)
     }
 
     pub(super) fn newest_tombstone(&self) -> Option<Timestamp> {
@@ -66,40 +81,46 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> Entries<K, V> {
     pub(super) fn set(&mut self, key: K, write: Option<LwwWrite<V>>) {
         let old = self.map.entries.get(&key);
         self.index.replace(&key, old, write.as_ref());
+        self.checksum.replace(&self.map, &key, old, write.as_ref());
         self.map.set(key, write);
     }
 
     pub(super) fn join(&mut self, other: &LwwMap<K, V>) -> (MergeReport<K>, Replaced<K, V>) {
-        let purged_up_to = self.map.purged_up_to;
-        let held = |key: &K| (key.clone(), self.map.entries.get(key).cloned());
-        let offered = other.lacked_by(&self.map).map(|(key, _)| held(key));
-        let mut entries: Vec<_> = offered.collect();
-        if other.purged_up_to > purged_up_to {
+        let times = self.map.times();
+        let advances = other.purged_up_to > self.map.purged_up_to;
+        let offered = other.lacked_by(&self.map).map(|(key, _)| key.clone());
+        let mut keys: Vec<K> = offered.collect();
+        if advances {
             let dropped = self.map.writes().filter(|(key, write)| {
                 other.is_past(write.timestamp) && other.entries.get(*key).is_none()
             });
-            entries.extend(dropped.map(|(key, write)| (key.clone(), Some(write.clone()))));
+            keys.extend(dropped.map(|(key, _)| key.clone()));
+            keys.sort();
         }
 
-        let report = self.map.join_report(other);
-        entries.retain(|(key, old)| old.as_ref() != self.map.entries.get(key));
-        for (key, old) in &entries {
-            let new = self.map.entries.get(key);
-            self.index.replace(key, old.as_ref(), new);
+        let mut report = MergeReport::default();
+        let mut entries = Vec::new();
+        let count = |write: Option<&LwwWrite<V>>| write.map_or(0, |it| it.value.iter().count());
+        for key in keys {
+            let old = self.map.entries.get(&key);
+            let new = other.entries.get(&key);
+            if old != new {
+                report.note(key.clone(), Change::between(count(old), count(new)));
+                entries.push((key.clone(), old.cloned()));
+                self.set(key, new.cloned());
+            }
         }
-        let replaced = Replaced {
-            entries,
-            purged_up_to,
-        };
-        (report, replaced)
+        self.map.purged_up_to = self.map.purged_up_to.max(other.purged_up_to);
+        report.grew = advances || !entries.is_empty();
+        (report, Replaced { entries, times })
     }
 
     /// Reverts the latest [`join`](Self::join).
     pub(super) fn restore(&mut self, replaced: Replaced<K, V>) {
-        self.map.purged_up_to = replaced.purged_up_to;
         for (key, old) in replaced.entries {
             self.set(key, old);
         }
+        (self.map.purged_up_to, self.map.latest) = replaced.times;
     }
 
     /// Discards the tombstones at or below `time`, and returns their number.
@@ -108,6 +129,11 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> Entries<K, V> {
         let count = keys.len();
         for key in keys {
             self.set(key, None);
+        }
+        // The chunks keep their capacity, so a large purge would free little.
+        if count > self.map.entries.len() / 8 {
+            let entries = core::mem::take(&mut self.map.entries).into_pairs();
+            self.map.entries = SortedMap::from_ascending(entries);
         }
         self.map.purged_up_to = self.map.purged_up_to.max(Some(time));
         count

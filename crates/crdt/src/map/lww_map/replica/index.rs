@@ -1,86 +1,82 @@
-//! Finds a map's newest writes, its oldest tombstones and its checksum without a pass over the map.
+//! Finds a map's newest values and its tombstones without a pass over the map.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::iter::successors;
-use core::ops::Bound::{Excluded, Unbounded};
 
-use super::checksum::{Neighbours, PairSum};
-use super::progress::promised_time;
+use super::progress::{covers, covers_write, promised_time};
 use crate::causal::Promises;
 use crate::clock::{HybridClock, Timestamp};
 use crate::collections::sorted_map::SortedMap;
+use crate::map::LwwMap;
 use crate::register::lww_order::LwwWrite;
+
+/// The index may keep acknowledged values while it has at most one for this many entries of the map.
+/// They save a delayed message the pass over the map.
+const ENTRIES_PER_VALUE: usize = 16;
 
 #[derive(Clone)]
 pub(super) struct Index<K> {
-    /// All entries, in one *run* for the values of each writer and one for its tombstones.
-    places: SortedMap<Place<K>, ()>,
-    /// The entries that are not tombstones. In the map, many tombstones can lie between two values.
-    values: SortedMap<K, Timestamp>,
-    checksum: PairSum,
+    /// For each writer, a time up to which all members have had its writes.
+    floor: Floor,
+    /// The values above `floor`.
+    values: ByWriter<K>,
+    tombstones: ByWriter<K>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Run {
-    is_tombstone: bool,
-    writer: u16,
-}
+pub(super) type Floor = BTreeMap<u16, Timestamp>;
+
+/// Keys, in the order of their writers and then their timestamps.
+#[derive(Clone)]
+struct ByWriter<K>(SortedMap<Place<K>, ()>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Place<K> {
-    run: Run,
+    writer: u16,
     timestamp: Timestamp,
     /// `None` only in the bound of a search. A member that has lost state can reuse a timestamp.
     key: Option<K>,
 }
 
 impl<K: Ord + Clone> Index<K> {
-    /// Indexes entries whose keys ascend.
-    pub(super) fn of<'a, V: 'a>(entries: impl Iterator<Item = (&'a K, &'a LwwWrite<V>)>) -> Self
-    where
-        K: 'a,
-    {
-        let mut places = Vec::new();
-        let values = SortedMap::from_ascending(entries.filter_map(|(key, write)| {
-            places.push((Place::of(key, write), ()));
-            write.value.as_ref().map(|_| (key.clone(), write.timestamp))
-        }));
-        places.sort_unstable();
+    pub(super) fn of<V: Ord + Clone>(map: &LwwMap<K, V>, floor: Floor) -> Self {
+        let is_recent = |write: &LwwWrite<V>| is_above(&floor, write.timestamp);
         Self {
-            places: SortedMap::from_ascending(places),
-            checksum: PairSum::of(values.iter().map(|(_, timestamp)| *timestamp)),
-            values,
+            values: ByWriter::of(map, |write| write.value.is_some() && is_recent(write)),
+            tombstones: ByWriter::of(map, |write| write.value.is_none()),
+            floor,
         }
     }
 
-    pub(super) const fn checksum(&self) -> PairSum {
-        self.checksum
-    }
-
-    /// Iterates over the keys and timestamps of the entries that `row` does not cover.
-    pub(super) fn beyond<'a>(
+    /// Iterates over the keys and timestamps of the entries of `map` that `row` does not cover. A row
+    /// below the floor takes a pass over the map.
+    pub(super) fn beyond<'a, V: Ord + Clone>(
         &'a self,
+        map: &'a LwwMap<K, V>,
         row: &'a Promises,
     ) -> impl Iterator<Item = (&'a K, Timestamp)> {
-        self.runs().flat_map(move |run| {
-            let covered = promised_time(row, run.writer);
-            let entries = self.entries_of(run, covered.unwrap_or_default());
-            entries.filter(move |(_, timestamp)| Some(*timestamp) > covered)
-        })
+        let reaches_floor = (self.floor.iter()).all(|(writer, time)| covers(row, *writer, *time));
+        let all = (!reaches_floor).then(|| map.writes()).into_iter().flatten();
+        let older = all.filter(|(_, write)| {
+            write.value.is_some()
+                && !is_above(&self.floor, write.timestamp)
+                && !covers_write(row, write.timestamp)
+        });
+        let older = older.map(|(key, write)| (key, write.timestamp));
+        (older.chain(self.values.beyond(row))).chain(self.tombstones.beyond(row))
     }
 
     /// Iterates over the keys of the tombstones at or below `time`.
     pub(super) fn tombstones_up_to(&self, time: Timestamp) -> impl Iterator<Item = &K> {
-        let runs = self.runs().filter(|run| run.is_tombstone);
-        runs.flat_map(move |run| {
-            let entries = self.entries_of(run, Timestamp(0));
+        self.tombstones.writers().flat_map(move |writer| {
+            let entries = self.tombstones.entries_of(writer, Timestamp(0));
             entries.map_while(move |(key, timestamp)| (timestamp <= time).then_some(key))
         })
     }
 
     pub(super) fn newest_tombstone(&self) -> Option<Timestamp> {
-        let runs = self.runs().filter(|run| run.is_tombstone);
-        let newest = runs.filter_map(|run| self.entries_of(run, Timestamp(0)).next_back());
+        let newest = |writer| self.tombstones.entries_of(writer, Timestamp(0)).next_back();
+        let newest = self.tombstones.writers().filter_map(newest);
         newest.map(|(_, timestamp)| timestamp).max()
     }
 
@@ -91,45 +87,80 @@ impl<K: Ord + Clone> Index<K> {
         old: Option<&LwwWrite<V>>,
         new: Option<&LwwWrite<V>>,
     ) {
-        let neighbours = self.neighbours(key);
-        if let Some(old) = old {
-            self.places.remove(&Place::of(key, old));
+        if let Some(old) = old
+            && let Some(list) = self.list_for(old)
+        {
+            list.0.remove(&Place::of(key, old));
         }
-        if let Some(timestamp) = self.values.remove(key) {
-            self.checksum.remove(timestamp, neighbours);
+        if let Some(new) = new
+            && let Some(list) = self.list_for(new)
+        {
+            list.0.insert(Place::of(key, new), ());
         }
-        if let Some(new) = new {
-            self.places.insert(Place::of(key, new), ());
-            if new.value.is_some() {
-                self.values.insert(key.clone(), new.timestamp);
-                self.checksum.add(new.timestamp, neighbours);
+    }
+
+    /// Raises the floor, unless the index is small for a map with `entry_count` entries.
+    pub(super) fn trim(&mut self, entry_count: usize, floor: impl FnOnce() -> Floor) {
+        if self.values.0.len() <= entry_count / ENTRIES_PER_VALUE {
+            return;
+        }
+        for (writer, time) in floor() {
+            let time = time.max(self.floor.get(&writer).copied().unwrap_or_default());
+            self.floor.insert(writer, time);
+            let places = self.values.0.range(Place::before(writer, Timestamp(0))..);
+            let below = places.take_while(|(it, ())| it.writer == writer && it.timestamp <= time);
+            let below: Vec<Place<K>> = below.map(|(place, ())| place.clone()).collect();
+            for place in below.iter().rev() {
+                self.values.0.remove(place);
             }
         }
     }
 
-    fn neighbours(&self, key: &K) -> Neighbours {
-        let previous = self.values.range::<K, _>(..key).next_back();
-        let next = self.values.range::<K, _>((Excluded(key), Unbounded)).next();
-        [previous, next].map(|entry| entry.map(|(_, timestamp)| *timestamp))
+    fn list_for<V>(&mut self, write: &LwwWrite<V>) -> Option<&mut ByWriter<K>> {
+        match write.value {
+            Some(_) => is_above(&self.floor, write.timestamp).then_some(&mut self.values),
+            None => Some(&mut self.tombstones),
+        }
+    }
+}
+
+fn is_above(floor: &Floor, timestamp: Timestamp) -> bool {
+    Some(&timestamp) > floor.get(&HybridClock::slot_of(timestamp))
+}
+
+impl<K: Ord + Clone> ByWriter<K> {
+    fn of<V: Ord + Clone>(map: &LwwMap<K, V>, is_listed: impl Fn(&LwwWrite<V>) -> bool) -> Self {
+        let listed = map.writes().filter(|(_, write)| is_listed(write));
+        let places = listed.map(|(key, write)| (Place::of(key, write), ()));
+        let mut places: Vec<_> = places.collect();
+        places.sort_unstable();
+        Self(SortedMap::from_ascending(places))
     }
 
-    /// Iterates over the runs that have entries.
-    fn runs(&self) -> impl Iterator<Item = Run> {
-        let first = self.places.iter().next();
-        let starts = successors(first, |(place, ())| {
-            self.places.range(Place::after(place.run)..).next()
+    fn beyond<'a>(&'a self, row: &'a Promises) -> impl Iterator<Item = (&'a K, Timestamp)> {
+        self.writers().flat_map(move |writer| {
+            let covered = promised_time(row, writer);
+            let entries = self.entries_of(writer, covered.unwrap_or_default());
+            entries.filter(move |(_, timestamp)| Some(*timestamp) > covered)
+        })
+    }
+
+    /// Iterates over the writers that have entries.
+    fn writers(&self) -> impl Iterator<Item = u16> {
+        let starts = successors(self.0.iter().next(), |(place, ())| {
+            self.0.range(Place::after(place.writer)..).next()
         });
-        starts.map(|(place, ())| place.run)
+        starts.map(|(place, ())| place.writer)
     }
 
-    /// Iterates over the entries of `run` at or above `timestamp`, oldest first.
+    /// Iterates over the entries of `writer` at or above `timestamp`, oldest first.
     fn entries_of(
         &self,
-        run: Run,
+        writer: u16,
         timestamp: Timestamp,
     ) -> impl DoubleEndedIterator<Item = (&K, Timestamp)> {
-        let first = Place::before(run, timestamp);
-        let places = self.places.range(first..Place::after(run));
+        let first = Place::before(writer, timestamp);
+        let places = self.0.range(first..Place::after(writer));
         places.filter_map(|(place, ())| Some((place.key.as_ref()?, place.timestamp)))
     }
 }
@@ -137,25 +168,21 @@ impl<K: Ord + Clone> Index<K> {
 impl<K: Clone> Place<K> {
     fn of<V>(key: &K, write: &LwwWrite<V>) -> Self {
         Self {
-            run: Run {
-                is_tombstone: write.value.is_none(),
-                writer: HybridClock::slot_of(write.timestamp),
-            },
+            writer: HybridClock::slot_of(write.timestamp),
             timestamp: write.timestamp,
             key: Some(key.clone()),
         }
     }
 
-    const fn before(run: Run, timestamp: Timestamp) -> Self {
+    const fn before(writer: u16, timestamp: Timestamp) -> Self {
         Self {
-            run,
+            writer,
             timestamp,
             key: None,
         }
     }
 
-    const fn after(run: Run) -> Self {
-        let writer = run.writer + 1;
-        Self::before(Run { writer, ..run }, Timestamp(0))
+    const fn after(writer: u16) -> Self {
+        Self::before(writer + 1, Timestamp(0))
     }
 }

@@ -116,6 +116,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         };
         self.progress.learn(sender);
         self.renew_promise();
+        self.map.trim_index(&self.progress);
         report.grew |= self.progress != before;
         Ok(report)
     }

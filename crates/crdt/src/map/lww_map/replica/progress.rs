@@ -80,6 +80,15 @@ impl Progress {
         times.max().unwrap_or_default()
     }
 
+    /// Returns, for each writer, the time up to which all members are known to have its writes.
+    pub(super) fn floor(&self) -> BTreeMap<u16, Timestamp> {
+        let least = |writer| {
+            let time_in = |member| promised_time(self.row(member)?, writer);
+            Some((writer, self.members().map(time_in).min()??))
+        };
+        self.members().filter_map(least).collect()
+    }
+
     /// Returns the time up to which `member` is known to have every write, past and future.
     pub(super) fn horizon_of(&self, member: u16) -> Option<Horizon> {
         let row = self.row(member)?;
