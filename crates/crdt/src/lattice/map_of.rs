@@ -178,23 +178,15 @@ impl<K: Ord + Clone + fmt::Debug, L: Difference> Difference for MapOf<K, L> {
 
 impl<K: Ord, L: PartialOrd> PartialOrd for MapOf<K, L> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        let mut shared = 0;
-        let mut order = Ordering::Equal;
+        if self.len() > other.len() {
+            return other.partial_cmp(self).map(Ordering::reverse);
+        }
+        // `other` has at least as many keys, so it has a further one if it lacks one of these.
+        let mut order = self.len().cmp(&other.len());
         for (key, mine) in self {
-            let of_key = match other.entries.get(key) {
-                Some(theirs) => {
-                    shared += 1;
-                    mine.partial_cmp(theirs)?
-                }
-                None => Ordering::Greater,
-            };
-            order = product_order(order, of_key)?;
+            order = product_order(order, mine.partial_cmp(other.get(key)?)?)?;
         }
-        if shared < other.entries.len() {
-            product_order(order, Ordering::Less)
-        } else {
-            Some(order)
-        }
+        Some(order)
     }
 }
 

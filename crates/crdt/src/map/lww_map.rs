@@ -349,7 +349,10 @@ where
 
 impl<K: Ord + Clone, V: Ord + Clone> PartialEq for LwwMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.purged_up_to == other.purged_up_to && self.entries == other.entries
+        let mut unshared = self.entries.beside(&other.entries, true);
+        self.purged_up_to == other.purged_up_to
+            && self.entries.len() == other.entries.len()
+            && unshared.all(|(_, mine, theirs)| Some(mine) == theirs)
     }
 }
 

@@ -76,6 +76,19 @@ fn change_of_a_large_set_or_map_in_a_map_costs_the_change() {
 }
 
 #[test]
+fn comparison_of_a_map_with_a_delta_costs_the_delta() {
+    assert_flat(|size| {
+        let entry = |number| (Counted(number), Max::of(1_u32));
+        let map: MapOf<_, _> = (0..size).map(entry).collect();
+        let delta = MapOf::from_iter([entry(size / 2)]);
+        work_of(|| {
+            assert_eq!(map.partial_cmp(&delta), Some(Ordering::Greater));
+            assert_eq!(delta.partial_cmp(&map), Some(Ordering::Less));
+        })
+    });
+}
+
+#[test]
 fn difference_of_a_map_to_its_changed_clone_costs_the_change() {
     assert_flat(|size| {
         let entry = |number| (Counted(2 * number), 0, Timestamp(1));
