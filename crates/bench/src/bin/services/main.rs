@@ -1,7 +1,8 @@
 //! Measures what a service pays for its gossip nodes, each in a process of its own.
 //!
 //! `services [NAME]` runs the rows whose names start with `NAME`. `KEYS` sets the number of keys that
-//! come and go. Bytes are those of the loopback interface, so nothing else may use that.
+//! come and go, and `NODES` their nodes. Bytes are those of the loopback interface, so nothing else may
+//! use that.
 
 #[path = "../../alloc.rs"]
 #[expect(dead_code, reason = "this program needs only the live bytes")]
@@ -39,12 +40,13 @@ fn main() -> Result {
     }
     let is_chosen = |name: &str| name.starts_with(args.first().map_or("", String::as_str));
     let keys = std::env::var("KEYS").map_or(Ok(1_000_000), |it| it.parse())?;
+    let nodes = std::env::var("NODES").map_or(Ok(5), |it| it.parse())?;
     for life in LIVES
         .into_iter()
         .chain(["lww-overwritten"])
         .filter(|it| is_chosen(it))
     {
-        leftovers(life, keys)?;
+        leftovers(life, keys, nodes)?;
     }
     let rows = [
         ("sweeps", sweeps as fn() -> Result),
@@ -57,12 +59,12 @@ fn main() -> Result {
         .try_for_each(|(_, row)| row())
 }
 
-/// Prints how much five nodes have grown by `keys` keys that have gone. The second has a directory.
-fn leftovers(life: &str, keys: u64) -> Result {
+/// Prints how much the nodes have grown by `keys` keys that have gone. The second has a directory.
+fn leftovers(life: &str, keys: u64, nodes: u64) -> Result {
     let directory = tempfile::tempdir()?;
     let mut cluster = Cluster::start(1, 2)?;
     cluster.add(directory.path().to_str().ok_or("the path is not UTF-8")?)?;
-    (0..3).try_for_each(|_| cluster.add(""))?;
+    (2..nodes).try_for_each(|_| cluster.add(""))?;
     cluster.ask_all(&format!("{life} 0 0"))?;
     let sizes = || -> Result<Vec<_>> {
         let size = |file: DirEntry| Ok((file.file_name(), file.metadata()?.len()));
@@ -72,8 +74,9 @@ fn leftovers(life: &str, keys: u64) -> Result {
     };
     let empty = sizes()?;
     cluster.ask_all("grown")?;
-    for first in (0..keys).step_by(5_000) {
-        cluster.ask_each(|index| format!("{life} {} 1000", first + index * 1_000))?;
+    let batch = 5_000_u64.div_ceil(nodes);
+    for first in (0..keys).step_by((batch * nodes) as usize) {
+        cluster.ask_each(|index| format!("{life} {} {batch}", first + index * batch))?;
     }
     let live = if life == "lww-overwritten" { 100 } else { 0 };
     while cluster.ask_all("keys")?.iter().any(|it| *it != live) {
