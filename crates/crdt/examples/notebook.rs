@@ -49,7 +49,11 @@ fn refresh(notes: &mut Notes, buffer: &mut serde_json::Value, path: &Path) -> Re
             return Ok(write(File::options().append(true).open(path)?)?);
         }
         write(File::create(path.with_extension("new"))?)?;
-        Ok(fs::rename(path.with_extension("new"), path)?) // on Unix, then fsync the directory
+        fs::rename(path.with_extension("new"), path)?;
+        if cfg!(unix) {
+            File::open(path.with_file_name("."))?.sync_all()?;
+        }
+        Ok(())
     })
 }
 
