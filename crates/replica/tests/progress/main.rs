@@ -345,6 +345,19 @@ fn gossip_node_with_slow_commits_catches_up_on_a_fast_link() {
 }
 
 #[test]
+fn large_pushes_that_small_ones_have_overtaken_are_not_fetched_again() {
+    assert_all_pass([Plan {
+        seed: 32_338,
+        values: Values::Causal,
+        nodes: 6,
+        latency_ms: 1,
+        commit_ms: 0,
+        excuses_bursts: true,
+        ..Plan::new(Store::Gossip, 8, 1 << 20, Trouble::Writes(1))
+    }]);
+}
+
+#[test]
 fn distant_node_catches_up_at_the_rate_that_the_writes_leave() {
     let plans = Store::ALL.into_iter().flat_map(|store| {
         [(false, 100, 50_000), (true, 200, 200_000)].map(|(is_wiped, mbit, bytes)| Plan {

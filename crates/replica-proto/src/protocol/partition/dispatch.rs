@@ -7,6 +7,7 @@ use crdt::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::anti_entropy::{self, Corrupt};
+use super::fetch::LARGE_BYTES;
 use super::membership::{Admission, Role};
 use super::{Partition, State};
 use crate::api::identity::position_of;
@@ -139,7 +140,9 @@ impl<P: Policy> Partition<P> {
             is_sealed: false,
         };
         match envelope.message {
-            Message::Repair { .. } | Message::Repairs { .. } if anti_entropy::lags(cx) => {}
+            // Fetching a large value again would cost more than its exception.
+            Message::Repair { listing } if anti_entropy::lags(cx) && !is_large::<P>(&listing) => {}
+            Message::Repairs { .. } if anti_entropy::lags(cx) => {}
             Message::Repair { listing } => {
                 self.join(&listing);
                 self.note_pushed(from, &listing);
@@ -307,4 +310,8 @@ impl<P: Policy> Partition<P> {
         let cx = &mut self.cx;
         cx.local.join(listing, cx.now, &mut cx.counters, visit)
     }
+}
+
+fn is_large<P: Policy>(listing: &StoreListing<P::Cell>) -> bool {
+    matches!(listing, Listing::Key(entry) if P::weight(entry.cell()) >= LARGE_BYTES)
 }
