@@ -90,7 +90,7 @@ impl<K: Ord + Clone> Checksum<K> {
         let is_border = is_tombstone(before) || is_tombstone(after);
         match self.borders.find(key) {
             Err(place) if is_border => {
-                _ = self.borders.insert_at(place, key.clone(), write.timestamp)
+                _ = self.borders.insert_at(place, key.clone(), write.timestamp);
             }
             Ok(place) if !is_border => _ = self.borders.remove_at(place),
             _ => {}
