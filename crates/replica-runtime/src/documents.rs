@@ -92,6 +92,9 @@ struct Visit {
     replies: mpsc::UnboundedReceiver<ToDevice>,
 }
 
+#[expect(dead_code, reason = "its presence compiles the engine")]
+static ENGINE: fn() = crate::node::compile_engine::<Chunks>;
+
 impl Value for Documents {
     type Policy = Chunks;
     const KIND: &'static str = "documents";

@@ -57,8 +57,8 @@ pub use home::{BeginError, Directory, Home};
 pub use layouts::LayoutError;
 pub use loading::{Build, OpenError, Origin, Source, load, open_file};
 pub use machine::{Batches, Flush, Keyspace, Machine, Output, Permit, fail};
-pub(crate) use mailbox::Stage;
 pub use mailbox::{InboxLimits, Mailbox};
+pub(crate) use mailbox::{Inspection, Stage};
 pub(crate) use shared_disk::{DiskShares, SharedDisk};
 pub(crate) use watchdog::timed_out;
 

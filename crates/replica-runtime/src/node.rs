@@ -4,6 +4,7 @@ mod builder;
 mod call;
 mod changes;
 mod collections;
+mod compiling;
 mod defaults;
 #[cfg(feature = "documents")]
 pub(crate) mod documents;
@@ -45,6 +46,7 @@ pub use builder::Builder;
 pub use call::{Call, IdempotencyKey};
 pub(crate) use call::{Context, timed_out};
 pub use collections::CollectionError;
+pub(crate) use compiling::compile_engine;
 pub(crate) use engine::Engine;
 pub use entries::{Entries, Readable};
 pub use error::{Error, StartError};

@@ -84,6 +84,9 @@ pub struct Sibling;
 #[non_exhaustive]
 pub struct Gossip;
 
+#[expect(dead_code, reason = "its presence compiles the engine")]
+static ENGINE: fn() = crate::node::compile_engine::<Lww>;
+
 macro_rules! store {
     ($store:ident, $policy:ty, $preset:path) => {
         impl Value for $store {

@@ -47,7 +47,7 @@ impl Default for InboxLimits {
 }
 
 /// A function that reads the machine once the preceding inputs are committed.
-pub(super) type Inspection<M> = Box<dyn FnOnce(&M) + Send>;
+pub(crate) type Inspection<M> = Box<dyn FnOnce(&M) + Send>;
 
 /// The position of a request among those of one call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock};
 use twox_hash::XxHash3_64;
 
+pub(super) use opening::Parent;
 pub(super) use probes::Probes;
 
 use super::Error;

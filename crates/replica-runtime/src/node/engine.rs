@@ -17,6 +17,7 @@ use super::service::NodeService;
 use super::stopper::Stopper;
 use super::writers::Writers;
 use crate::host::{Control, Host, Mailbox, NodeState, Stage, timed_out};
+use crate::net::BoxFuture;
 use crate::system::{Clock, milliseconds};
 
 /// The first and the longest pause before a request that found too few nodes is tried again.
@@ -252,7 +253,17 @@ impl<P: Policy> Engine<P> {
     /// Executes a request. While too few nodes are up, tries again until the deadline.
     ///
     /// Only an attempt that has certainly changed nothing is repeated, so no write executes twice.
-    pub(crate) async fn execute_at(
+    #[inline(never)] // See `compiling`.
+    pub(crate) fn execute_at<'a>(
+        &'a self,
+        stage: Stage,
+        request: &'a Request<P::Write>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Outcome<P::Cell>, Error>> {
+        Box::pin(self.attempt_until(stage, request, deadline))
+    }
+
+    async fn attempt_until(
         &self,
         stage: Stage,
         request: &Request<P::Write>,

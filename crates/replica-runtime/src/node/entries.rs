@@ -5,11 +5,14 @@ use crdt::store::CausalMap;
 use replica::{Policy, RequestError};
 use std::borrow::Cow;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{self, Instant};
 
 use super::engine::FIRST_PAUSE;
 use super::machine::Single;
 use super::{Engine, Error, Node, Value, key};
+use crate::host::{Inspection, Mailbox};
+use crate::net::BoxFuture;
 
 /// A value type whose keys each have one value that a [watch](Node::watch) can show.
 ///
@@ -137,17 +140,26 @@ impl<P: Policy> Engine<P> {
         &self,
         read: impl FnOnce(&Single<P>) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let listed = self.mailbox()?.inspect(|machine| {
-            machine
-                .node
-                .partitions()
-                .try_for_each(|(_, it)| it.check_listing())?;
-            Ok(read(machine))
-        });
+        let (reply, listed) = oneshot::channel();
+        let inspection = move |machine: &Single<P>| {
+            let mut partitions = machine.node.partitions();
+            let checked = partitions.try_for_each(|(_, it)| it.check_listing());
+            let _cancelled = reply.send(checked.map(|()| read(machine)));
+        };
+        Self::inspect(self.mailbox()?, Box::new(inspection)).await;
         let stall = || self.control()?.disk_stall();
-        listed
+        let listed = listed
             .await
-            .ok_or_else(|| stall().map_or(Error::Stopped, Error::from))?
+            .map_err(|_| stall().map_or(Error::Stopped, Error::from))?;
+        Ok(listed?)
+    }
+
+    #[inline(never)] // See `compiling`.
+    pub(super) fn inspect(
+        mailbox: &Mailbox<Single<P>>,
+        read: Inspection<Single<P>>,
+    ) -> BoxFuture<'_, Option<()>> {
+        Box::pin(mailbox.inspect(read))
     }
 }
 

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::changes::Changes;
-use super::collections::{Collection, Collections, Keys, Probes};
+use super::collections::{Collection, Collections, Keys, Parent, Probes};
 use super::defaults::Defaults;
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
@@ -114,16 +114,24 @@ impl<P: Policy> NodeService<P> {
         }
     }
 
-    pub(super) fn for_collection<Q: Policy>(
-        &self,
-        config: Config,
-        identity: Identity,
-    ) -> NodeService<Q> {
-        NodeService {
+    /// Returns the parts of this node that its collections share.
+    pub(super) fn parent(&self, host: Arc<Host>, collections: Arc<Collections>) -> Parent {
+        Parent {
+            host,
+            collections,
             notices: Arc::clone(&self.notices),
             mismatches: Arc::clone(&self.mismatches),
             clock: self.clock.clone(),
-            ..NodeService::new(config, identity, self.defaults)
+            defaults: self.defaults,
+        }
+    }
+
+    pub(super) fn for_collection(parent: &Parent, config: Config, identity: Identity) -> Self {
+        Self {
+            notices: Arc::clone(&parent.notices),
+            mismatches: Arc::clone(&parent.mismatches),
+            clock: parent.clock.clone(),
+            ..Self::new(config, identity, parent.defaults)
         }
     }
 

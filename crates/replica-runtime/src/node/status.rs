@@ -137,6 +137,7 @@ pub struct PeerStatus {
 }
 
 impl Status {
+    #[inline(never)] // See `compiling`.
     pub(super) fn of<P: Policy>(engine: &Engine<P>) -> Self {
         let host = &engine.host;
         let service = &engine.service;

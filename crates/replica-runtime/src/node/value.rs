@@ -45,6 +45,26 @@ pub trait Value: 'static {
     }
 }
 
+/// What a starting node must know about its value type.
+#[derive(Clone, Copy)]
+pub(super) struct Kind {
+    pub(super) representation: &'static str,
+    pub(super) name: &'static str,
+    pub(super) by_time: bool,
+    pub(super) expires: bool,
+}
+
+impl Kind {
+    pub(super) fn of<V: Value>() -> Self {
+        Self {
+            representation: V::KIND,
+            name: V::name(),
+            by_time: V::Policy::BY_TIME,
+            expires: V::Policy::EXPIRES,
+        }
+    }
+}
+
 /// A value type that exposes any conflict resolution [`Policy`] of the `replica` crate directly:
 /// requests are that crate's commands, and results are its outcomes.
 ///

@@ -34,6 +34,9 @@ use crate::node::{Call, Context, Error, Node, Readable, Value, key as to_key};
 #[derive(Debug)]
 pub struct LastWriterWins<T>(PhantomData<fn() -> T>);
 
+#[expect(dead_code, reason = "its presence compiles the engine")]
+static ENGINE: fn() = crate::node::compile_engine::<Register>;
+
 impl<T: Serialize + DeserializeOwned + 'static> Value for LastWriterWins<T> {
     type Policy = Register;
     const KIND: &'static str = "last-writer-wins";

@@ -22,6 +22,10 @@ use state::{LatticeWrite, Plan, Read};
 
 type LatticePolicy = CausalValue<LatticeWrite>;
 
+#[cfg(feature = "precompile")]
+#[expect(dead_code, reason = "its presence compiles the engine")]
+static ENGINE: fn() = crate::node::compile_engine::<LatticePolicy>;
+
 impl<L: Lattice + Serialize + DeserializeOwned + 'static> Value for L {
     type Policy = LatticePolicy;
     const KIND: &'static str = "lattice";

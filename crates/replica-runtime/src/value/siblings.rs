@@ -31,6 +31,10 @@ pub struct Versions<T> {
     seen: Floor,
 }
 
+#[cfg(feature = "precompile")]
+#[expect(dead_code, reason = "its presence compiles the engine")]
+static ENGINE: fn() = crate::node::compile_engine::<MultiValue>;
+
 impl<T: Serialize + DeserializeOwned + 'static> Value for Siblings<T> {
     type Policy = MultiValue;
     const KIND: &'static str = "siblings";

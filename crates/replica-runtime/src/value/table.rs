@@ -72,6 +72,10 @@ impl SortKey for Vec<u8> {
     }
 }
 
+#[cfg(feature = "precompile")]
+#[expect(dead_code, reason = "its presence compiles the engine")]
+static ENGINE: fn() = crate::node::compile_engine::<table::Table>;
+
 impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Value for Table<K, T> {
     type Policy = table::Table;
     const KIND: &'static str = "table";

@@ -16,15 +16,16 @@ use super::{Builder, Join};
 use crate::cluster::{ClusterId, ConflictPolicy, Invitation, JoinError, StoreTerms};
 use crate::host::{BeginError, Home, Host, NodeState};
 use crate::net::tcp::{self, TcpTransport, TransportLimits, TransportOptions};
-use crate::net::{Handler, listen};
+use crate::net::{BoxFuture, Handler, listen};
 use crate::node::collections::Collections;
 use crate::node::defaults::{Defaults, timestamped_read_quorum};
 use crate::node::engine::DRIFT_BOUND_MS;
 use crate::node::identity::{Identity, without_paths};
-use crate::node::notices::Seeds;
+use crate::node::notices::{Notices, Seeds};
 use crate::node::place::{Opened, Place};
 use crate::node::service::NodeService;
 use crate::node::stopper::Stopper;
+use crate::node::value::Kind;
 use crate::node::writers::Writers;
 use crate::node::{Engine, Node, StartError, Value, horizon};
 use crate::system::milliseconds;
@@ -55,17 +56,26 @@ impl Builder {
     /// # Errors
     /// Fails if the settings are invalid or unsafe, the address or the storage cannot be used, the stored data
     /// has another value type or other settings, or the node cannot join.
-    pub async fn start<V: Value>(mut self) -> Result<Node<V>, StartError> {
-        self = V::preset(self);
-        self.check_seeds()?;
-        self.derive_tls()?;
-        self.check_addresses().await?;
+    pub async fn start<V: Value>(self) -> Result<Node<V>, StartError> {
+        let started = V::preset(self).start_engine(Kind::of::<V>());
+        started.await.map(Node::new)
+    }
+
+    #[inline(never)] // See `compiling`.
+    pub(in crate::node) fn start_engine<P: Policy>(
+        self,
+        kind: Kind,
+    ) -> BoxFuture<'static, Result<Arc<Engine<P>>, StartError>> {
+        Box::pin(self.assemble(kind))
+    }
+
+    async fn assemble<P: Policy>(mut self, kind: Kind) -> Result<Arc<Engine<P>>, StartError> {
         let Prepared {
             config,
             identity,
             home,
             peers,
-        } = self.prepare::<V>().await?;
+        } = self.prepare(kind).await?;
         let is_member = home.cluster().is_some();
         let defaults = self.defaults(&config);
         let collections = Arc::new(Collections::new(config.clone(), identity.clone()));
@@ -102,31 +112,34 @@ impl Builder {
             service,
             config,
         };
-        let started = match self.connect(&engine).await {
+        let connected = self.connect(&engine.host, &engine.config, &engine.service.notices);
+        let started = match connected.await {
             Ok(()) => start_host(&engine.host, is_member, &engine.start_error).await,
             error => error,
         };
-        let node = Node::new(Arc::new(engine));
+        let engine = Arc::new(engine);
         if let Err(error) = started {
             // Releases the directory and the port before the caller tries again.
-            let _has_no_new_writes = node.shutdown().await;
+            let _has_no_new_writes = engine.stopper.stop().await;
             return Err(error);
         }
         if let Some(age) = tombstone_age {
-            let engine = Arc::downgrade(&node.engine);
-            tokio::spawn(horizon::purge_periodically(engine, age));
+            tokio::spawn(horizon::purge_periodically(Arc::downgrade(&engine), age));
         }
-        Ok(node)
+        Ok(engine)
     }
 
     /// Opens the node's home, and takes the cluster-wide settings from its invitation if it has one.
-    async fn prepare<V: Value>(&mut self) -> Result<Prepared, StartError> {
+    async fn prepare(&mut self, kind: Kind) -> Result<Prepared, StartError> {
+        self.check_seeds()?;
+        self.derive_tls()?;
+        self.check_addresses().await?;
         if self.seeds.is_some() {
             self.take_stored_id().await?;
         }
         let node = self.node;
-        let by_time = V::Policy::BY_TIME;
-        let mut config = self.config(by_time || V::Policy::EXPIRES);
+        let by_time = kind.by_time;
+        let mut config = self.config(by_time || kind.expires);
         // Only a place that exists can hold an invitation. Bad settings must not create one.
         if self.join.is_none() && !self.place.may_have_data() {
             self.check(&config, by_time, false)?;
@@ -150,9 +163,9 @@ impl Builder {
         }
         self.check(&config, by_time, invitation.is_some())?;
         let name = self.value_name.take();
-        let name = name.unwrap_or_else(|| without_paths(V::name()));
+        let name = name.unwrap_or_else(|| without_paths(kind.name));
         let identity = Identity {
-            value_type: format!("{} {name}", V::KIND),
+            value_type: format!("{} {name}", kind.representation),
             terms: StoreTerms::new(conflict_policy(by_time, config.clock), &config),
         };
         if let Some(invitation) = &invitation {
@@ -366,8 +379,13 @@ impl Builder {
         Ok(())
     }
 
-    async fn connect<P: Policy>(mut self, engine: &Engine<P>) -> Result<(), StartError> {
-        let handler = engine.host.handler();
+    async fn connect(
+        mut self,
+        host: &Arc<Host>,
+        config: &Config,
+        notices: &Notices,
+    ) -> Result<(), StartError> {
+        let handler = host.handler();
         let transport = match self.transport.take() {
             Some(start) => {
                 let transport = start(handler).map_err(StartError::Transport)?;
@@ -380,10 +398,10 @@ impl Builder {
             None => {
                 let seeds = self.seeds.take();
                 let is_founder = self.is_founder;
-                let tcp = self.start_tcp(handler, &engine.config).await?;
+                let tcp = self.start_tcp(handler, config).await?;
                 if let Some(names) = seeds {
                     let finder = tcp.finder();
-                    engine.service.notices.set_seeds(Seeds {
+                    notices.set_seeds(Seeds {
                         names,
                         finder,
                         is_founder,
@@ -392,7 +410,7 @@ impl Builder {
                 Arc::new(tcp)
             }
         };
-        engine.host.connect(transport);
+        host.connect(transport);
         Ok(())
     }
 

@@ -12,21 +12,27 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{self, Instant};
 
-use super::{Collection, CollectionError, MAX_COLLECTIONS, Probes, find_other_type, partition_of};
-use crate::host::{Disk as _, Flush, Machine as _, SharedDisk};
+use super::{
+    Collection, CollectionError, Collections, MAX_COLLECTIONS, Probes, find_other_type,
+    partition_of,
+};
+use crate::host::{Disk as _, Flush, Host, Machine as _, SharedDisk};
+use crate::node::defaults::Defaults;
 use crate::node::engine::FIRST_PAUSE;
 use crate::node::identity::{Identity, without_paths};
 use crate::node::machine::{SPACE, Single};
+use crate::node::mismatches::Mismatches;
+use crate::node::notices::Notices;
 use crate::node::service::NodeService;
 use crate::node::writers::Writers;
 use crate::node::{Builder, Engine, Error, Node, Value};
-use crate::system::{lock, now, random};
+use crate::system::{Clock, lock, now, random};
 
 /// The key in [`Table::Meta`] of a collection's [`Label`], which is stored as JSON.
 const LABEL_KEY: &[u8] = b"collection";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Label {
+pub(in crate::node) struct Label {
     name: String,
     value_type: String,
 }
@@ -46,6 +52,16 @@ impl Label {
             theirs: theirs.to_owned(),
         }
     }
+}
+
+/// The parts of a node that its collections share.
+pub(in crate::node) struct Parent {
+    pub(in crate::node) host: Arc<Host>,
+    pub(in crate::node) collections: Arc<Collections>,
+    pub(in crate::node) notices: Arc<Notices>,
+    pub(in crate::node) mismatches: Arc<Mismatches>,
+    pub(in crate::node) clock: Clock,
+    pub(in crate::node) defaults: Defaults,
 }
 
 impl<V: Value> Node<V> {
@@ -143,7 +159,7 @@ impl<P: Policy> Engine<P> {
 
     /// Returns the collection with this label, which it loads unless it is open.
     async fn open<Q: Policy>(
-        self: &Arc<Self>,
+        &self,
         label: Label,
         config: Config,
     ) -> Result<Arc<Collection>, CollectionError> {
@@ -162,11 +178,13 @@ impl<P: Policy> Engine<P> {
         {
             return Err(label.mismatch(theirs));
         }
-        let engine = Arc::clone(self);
+        let parent = self
+            .service
+            .parent(Arc::clone(&self.host), Arc::clone(&self.collections));
         // The thread keeps the turn even if this future is dropped.
         let load = self.runtime.spawn_blocking(move || {
-            let collection = Arc::new(engine.load::<Q>(label, &config)?);
-            *lock(&engine.collections.open) = all.iter().chain([&collection]).cloned().collect();
+            let collection = Arc::new(parent.load::<Q>(label, &config)?);
+            *lock(&parent.collections.open) = all.iter().chain([&collection]).cloned().collect();
             drop(turn);
             Ok(collection)
         });
@@ -174,8 +192,26 @@ impl<P: Policy> Engine<P> {
             .map_err(|error| Error::Failed(error.to_string()))?
     }
 
+    /// Returns the engine of the collection's handles, or `None` if the collection has another policy.
+    fn of_collection<Q: Policy>(
+        &self,
+        collection: &Collection,
+        config: Config,
+    ) -> Option<Arc<Engine<Q>>> {
+        let keys: Arc<dyn Any + Send + Sync> = collection.keys.clone();
+        let writers = Arc::clone(&collection.writers);
+        Some(Arc::new(self.with_service(
+            keys.downcast().ok()?,
+            config,
+            writers,
+        )))
+    }
+}
+
+impl Parent {
     /// Loads a collection, and starts its event loop. This may block.
-    fn load<Q: Policy>(
+    #[inline(never)] // See `compiling`.
+    pub(in crate::node) fn load<Q: Policy>(
         &self,
         label: Label,
         config: &Config,
@@ -201,7 +237,11 @@ impl<P: Policy> Engine<P> {
         };
         let stamp = identity.stamp(cluster);
         let writers = Arc::new(Writers::new(config.placement()));
-        let service = Arc::new(self.service.for_collection::<Q>(config.clone(), identity));
+        let service = Arc::new(NodeService::<Q>::for_collection(
+            self,
+            config.clone(),
+            identity,
+        ));
         let machine = restore(&mut disk, &label, config.clone(), &service)?;
         let probes = Arc::new(Probes::new(Duration::from_millis(config.sync_interval_ms)));
         let running = service.run(
@@ -225,21 +265,6 @@ impl<P: Policy> Engine<P> {
             has_synced: AtomicBool::new(false),
             writers,
         })
-    }
-
-    /// Returns the engine of the collection's handles, or `None` if the collection has another policy.
-    fn of_collection<Q: Policy>(
-        &self,
-        collection: &Collection,
-        config: Config,
-    ) -> Option<Arc<Engine<Q>>> {
-        let keys: Arc<dyn Any + Send + Sync> = collection.keys.clone();
-        let writers = Arc::clone(&collection.writers);
-        Some(Arc::new(self.with_service(
-            keys.downcast().ok()?,
-            config,
-            writers,
-        )))
     }
 }
 
