@@ -23,8 +23,9 @@ mod syncing;
 mod tests;
 
 use crdt::causal::CausalContext;
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::api::NodeId;
@@ -109,15 +110,15 @@ pub struct Members {
     own: NodeId,
     record: Record,
     list: List,
-    links: BTreeMap<NodeId, Link>,
+    links: LiteMap<NodeId, Link>,
     /// The members that this node dials and watches.
-    watched: BTreeMap<NodeId, Watch>,
+    watched: LiteMap<NodeId, Watch>,
     /// The other nodes that it dials, with their addresses, and until when.
-    contacts: BTreeMap<NodeId, (Option<String>, u64)>,
+    contacts: LiteMap<NodeId, (Option<String>, u64)>,
     /// Whether the node is about to leave, and all its neighbours are too.
     seeks_stayer: bool,
     /// The changed records that have yet to be passed on, each with the peer that has sent it.
-    news: BTreeMap<NodeId, NodeId>,
+    news: LiteMap<NodeId, NodeId>,
     messages: Vec<(NodeId, Message)>,
     /// The time for which this node has run, and the driver's time at the latest tick.
     now_ms: u64,
@@ -167,11 +168,11 @@ impl Members {
             own,
             record,
             list: List::default(),
-            links: BTreeMap::new(),
-            watched: BTreeMap::new(),
-            contacts: BTreeMap::new(),
+            links: LiteMap::new(),
+            watched: LiteMap::new(),
+            contacts: LiteMap::new(),
             seeks_stayer: false,
-            news: BTreeMap::new(),
+            news: LiteMap::new(),
             messages: Vec::new(),
             now_ms: 0,
             ticked_ms: 0,

@@ -1,7 +1,8 @@
 //! The replicated list of members, and this node's verdicts on them.
 
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::profiles::Edition;
 use super::rings::mix;
@@ -63,7 +64,7 @@ pub(super) enum Merge {
 
 #[derive(Debug, Default)]
 pub(super) struct List {
-    entries: BTreeMap<NodeId, Entry>,
+    entries: LiteMap<NodeId, Entry>,
     buckets: Buckets,
     /// The nodes that are alive, by a hash of their addresses.
     addresses: BTreeSet<(u64, NodeId)>,

@@ -5,6 +5,7 @@
 //! profile itself, so profiles follow their records, and each crosses to a node once.
 
 use bytes::Bytes;
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,11 +42,11 @@ pub struct Edition {
 /// The profiles of the members, and the requests for them.
 #[derive(Debug, Default)]
 pub(super) struct Profiles {
-    held: BTreeMap<NodeId, (Edition, Arc<Profile>)>,
+    held: LiteMap<NodeId, (Edition, Arc<Profile>)>,
     /// When each awaited profile is asked for again.
-    awaited: BTreeMap<NodeId, u64>,
+    awaited: LiteMap<NodeId, u64>,
     /// The peers that wait for a later profile of each member.
-    owed: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    owed: LiteMap<NodeId, BTreeSet<NodeId>>,
     /// Counts the changes of `held`, and those among them that concern collections.
     revision: u64,
     pub(super) openings: u64,

@@ -4,7 +4,7 @@
 //! equal digests, this comes true under constant writes.
 
 use crdt::causal::CausalContext;
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 use super::list::{Record, State};
 use super::{Events, Link, Members, Message, REPEAT_MS, take_due};
@@ -18,7 +18,7 @@ const FOUNDING_MS: u64 = 5_000;
 pub(super) struct Syncing {
     /// The first reply of each asked peer. One peer is not enough, because it may have the only
     /// copy of an event and a disk that has failed.
-    pub(super) targets: BTreeMap<NodeId, Option<CausalContext>>,
+    pub(super) targets: LiteMap<NodeId, Option<CausalContext>>,
     due_ms: u64,
     /// The latest sign that another node may have data. `None` until any seed or peer has replied,
     /// because a node that reaches nobody learns nothing by waiting.

@@ -18,8 +18,9 @@ mod reports;
 mod store;
 mod versions;
 
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::api::{Config, MAX_NODES, NodeId, PartitionId};
@@ -83,7 +84,7 @@ pub(crate) struct LayoutAgent {
     /// The nodes that have reported no later version since this node started.
     heard: BTreeSet<NodeId>,
     /// When each node was last sent the current layout.
-    told: BTreeMap<NodeId, u64>,
+    told: LiteMap<NodeId, u64>,
     unreachable: BTreeSet<NodeId>,
     /// When the node stops doubting its layout even if members are silent.
     doubt_ends_ms: Option<u64>,
@@ -156,7 +157,7 @@ impl LayoutAgent {
             plans: Plans::default(),
             board: Board::new(config, now),
             heard: BTreeSet::new(),
-            told: BTreeMap::new(),
+            told: LiteMap::new(),
             unreachable: BTreeSet::new(),
             doubt_ends_ms,
             next_tick_ms: now.elapsed_ms,

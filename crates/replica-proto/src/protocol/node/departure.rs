@@ -8,8 +8,9 @@
 
 use bytes::Bytes;
 use crdt::store::Knowledge;
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Node, NodeMessage, NodeOutput};
@@ -67,7 +68,7 @@ pub enum Parting {
 /// What a leaving node has yet to hand over.
 #[derive(Debug, Default)]
 pub(super) struct Leaver {
-    targets: BTreeMap<PartitionId, Target>,
+    targets: LiteMap<PartitionId, Target>,
     /// The peers that leave too.
     declined: BTreeSet<NodeId>,
     /// The number of hints that staying replicas lack, and since when.
@@ -84,7 +85,7 @@ struct Target {
     /// The node's latest own event in there. A request that began earlier can still add one.
     own_counter: u64,
     is_met: bool,
-    takers: BTreeMap<NodeId, Taker>,
+    takers: LiteMap<NodeId, Taker>,
 }
 
 /// A replica that has been asked.
@@ -140,7 +141,7 @@ impl Leaver {
     /// Forgets what `peer` has said, because it may have restarted.
     pub(super) fn forget(&mut self, peer: NodeId) {
         self.declined.remove(&peer);
-        for target in self.targets.values_mut() {
+        for (_, target) in &mut self.targets {
             target.takers.remove(&peer);
         }
     }
@@ -194,7 +195,7 @@ impl<P: Policy> Node<P> {
                     knowledge: Arc::new(replica.knowledge().clone()),
                     own_counter: replica.own_counter(),
                     is_met: *replica.knowledge() == Knowledge::default(),
-                    takers: BTreeMap::new(),
+                    takers: LiteMap::new(),
                 };
                 leaver.targets.insert(id, target);
             }

@@ -3,6 +3,7 @@
 mod avoided;
 mod pending;
 
+use litemap::LiteMap;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::flow::{Charge, Flow, HEADER_BYTES, Size};
@@ -27,7 +28,7 @@ pub(super) struct Forwards<P: Policy> {
     /// A random number that identifies this start of the node.
     boot_id: u64,
     /// The forwarding epoch that each replica has reported.
-    epochs: BTreeMap<NodeId, u64>,
+    epochs: LiteMap<NodeId, u64>,
     pub(super) avoided: Avoided,
     /// The client requests that only one replica may execute, until their replies.
     pub(super) pins: BTreeMap<RequestId, NodeId>,
@@ -65,7 +66,7 @@ impl<P: Policy> Forwards<P> {
             due_ms: None,
             next: random >> 1,
             boot_id: random.rotate_left(32) ^ 0x5851_f42d_4c95_7f2d,
-            epochs: BTreeMap::new(),
+            epochs: LiteMap::new(),
             avoided: Avoided::default(),
             pins: BTreeMap::new(),
             farewells: BTreeSet::new(),

@@ -12,6 +12,7 @@ mod replication;
 
 use crdt::causal::{CausalContext, Cell};
 use crdt::store::{Closed, OwnerView};
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,7 +70,7 @@ type Sources<'a, 'b> = &'b dyn Fn(PartitionId) -> Option<Source<'a>>;
 #[derive(Debug)]
 pub(super) struct Histories {
     placement: Placement,
-    own: BTreeMap<PartitionId, History>,
+    own: LiteMap<PartitionId, History>,
     received: Received,
     /// The events that each forwarded request has named, by sender and request number.
     serving: BTreeMap<(NodeId, u64), (PartitionId, Reference)>,
@@ -175,7 +176,7 @@ impl Histories {
     pub(super) fn new(placement: Placement) -> Self {
         Self {
             placement,
-            own: BTreeMap::new(),
+            own: LiteMap::new(),
             received: Received::default(),
             serving: BTreeMap::new(),
         }
@@ -183,7 +184,9 @@ impl Histories {
 
     /// Stops assuming that `peer` has any history. It may come back without its data.
     pub(super) fn forget(&mut self, peer: NodeId) {
-        self.own.values_mut().for_each(|own| own.forget(peer));
+        for (_, own) in &mut self.own {
+            own.forget(peer);
+        }
         self.received.forget(peer);
     }
 

@@ -5,6 +5,7 @@
 //! clients pipeline their writes to a replica.
 
 use bytes::Bytes;
+use litemap::LiteMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::flow::Size;
@@ -28,7 +29,7 @@ pub(super) struct Waiting<P: Policy> {
     /// When the writes of each key stop yielding, so that no request behind them runs out of time.
     yield_limits: BTreeMap<Bytes, u64>,
     /// Until when the driver may still assume the node's previous role in each partition.
-    new_roles: BTreeMap<PartitionId, u64>,
+    new_roles: LiteMap<PartitionId, u64>,
     /// No waiting request times out or ends its pause before this time.
     pub(super) due_ms: Option<u64>,
 }
@@ -59,7 +60,7 @@ impl<P: Policy> Default for Waiting<P> {
             keys: BTreeSet::new(),
             peer_keys: BTreeSet::new(),
             yield_limits: BTreeMap::new(),
-            new_roles: BTreeMap::new(),
+            new_roles: LiteMap::new(),
             due_ms: None,
         }
     }

@@ -5,6 +5,7 @@
 //! begins a new *epoch* between the two nodes, which is unrelated to the epochs of a layout. A
 //! write executes only if it carries the current epoch, so a delayed copy cannot execute again.
 
+use litemap::LiteMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Answer, Node, NodeMessage, Origin, Patience};
@@ -25,7 +26,7 @@ pub(super) struct Serving<P: Policy> {
     /// The reads in flight. A read that arrives again after its reply is executed again.
     reading: BTreeSet<Asked>,
     /// The nodes that have forwarded writes to this node.
-    forwarders: BTreeMap<NodeId, Forwarder>,
+    forwarders: LiteMap<NodeId, Forwarder>,
     /// The most replies that are cached.
     max_kept: usize,
 }
@@ -110,7 +111,7 @@ impl<P: Policy> Serving<P> {
             served: BTreeMap::new(),
             answered: VecDeque::new(),
             reading: BTreeSet::new(),
-            forwarders: BTreeMap::new(),
+            forwarders: LiteMap::new(),
             max_kept,
         }
     }

@@ -16,7 +16,7 @@ mod recent;
 use crdt::ReplicaId;
 use crdt::causal::{CausalContext, Cell as _};
 use crdt::store::Cut;
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 use super::catch_up::Tails;
 use super::clock_skew;
@@ -40,13 +40,13 @@ const MAX_PUSHED_EXCEPTIONS: usize = 16;
 pub(super) struct AntiEntropy {
     next_tick_ms: u64,
     /// For each peer, the number of consecutive replies in which its log did not cover the gap.
-    truncations: BTreeMap<NodeId, u32>,
+    truncations: LiteMap<NodeId, u32>,
     pub(super) audits: Audits,
     pub(super) recent: Recent,
     pub(super) index: Index,
     pub(super) tails: Tails,
     /// The peers that were asked to pause their pushes, and when each is asked again.
-    pub(super) pauses: BTreeMap<NodeId, u64>,
+    pub(super) pauses: LiteMap<NodeId, u64>,
 }
 
 impl AntiEntropy {
@@ -56,12 +56,12 @@ impl AntiEntropy {
         let offset_ms = config.sync_interval_ms * u64::from(turn) / u64::from(config.nodes);
         Self {
             next_tick_ms: now.elapsed_ms + offset_ms,
-            truncations: BTreeMap::new(),
+            truncations: LiteMap::new(),
             audits: Audits::default(),
             recent: Recent::default(),
             index: Index::default(),
             tails: Tails::default(),
-            pauses: BTreeMap::new(),
+            pauses: LiteMap::new(),
         }
     }
 

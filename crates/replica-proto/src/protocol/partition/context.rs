@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 use crdt::causal::{CausalContext, DotStore as _};
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 use std::sync::Arc;
 
 use super::clock_skew::{FormerClocks, PeerClock};
@@ -42,7 +42,7 @@ pub(super) struct Context<P: Policy> {
     /// knows of any.
     pub(super) unacknowledged: Unacknowledged,
     /// Until when each lagging peer wants no pushed writes.
-    pub(super) paused: BTreeMap<NodeId, u64>,
+    pub(super) paused: LiteMap<NodeId, u64>,
     /// Whether the node has lost its layout, and has yet to hear from all members of the one that
     /// it has now. A sole replica could not tell otherwise that the partition has moved on.
     pub(super) doubts_layout: bool,
@@ -65,7 +65,7 @@ impl<P: Policy> Context<P> {
             fetcher: Fetcher::default(),
             response_time: ResponseTime::default(),
             unacknowledged: Unacknowledged::default(),
-            paused: BTreeMap::new(),
+            paused: LiteMap::new(),
             doubts_layout: false,
             former_clocks: FormerClocks::default(),
             boot_id: random,

@@ -13,7 +13,8 @@ mod requests;
 mod timeout;
 mod transfer;
 
-use std::collections::{BTreeMap, VecDeque};
+use litemap::LiteMap;
+use std::collections::VecDeque;
 
 use super::backoff::Backoff;
 use crate::api::{Config, NodeId};
@@ -75,7 +76,7 @@ pub(crate) struct Fetcher {
     /// The other sources to ask, each once.
     waiting: VecDeque<NodeId>,
     /// The sources that were asked recently or have not replied.
-    asked: BTreeMap<NodeId, Backoff>,
+    asked: LiteMap<NodeId, Backoff>,
     last_request_ms: u64,
     /// Until when a new gossip node expects its unreachable peers to connect.
     connecting_until_ms: u64,

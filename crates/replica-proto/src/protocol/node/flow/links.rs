@@ -1,7 +1,8 @@
 //! The links to all peers, their timer, and their signals.
 
+use litemap::LiteMap;
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::link::{Link, Report};
 use super::parked::Parked;
@@ -11,7 +12,7 @@ use crate::api::{Config, NodeId};
 use crate::protocol::resending::{Delivery, Unacknowledged};
 
 pub(crate) struct Links {
-    links: BTreeMap<NodeId, Link>,
+    links: LiteMap<NodeId, Link>,
     /// The links that were used or acknowledged since the node last took its outputs.
     pub(crate) touched: SmallVec<[NodeId; 8]>,
     /// The links that have something to repeat or drop, and when their timer runs next.
@@ -29,7 +30,7 @@ pub(crate) struct Links {
 impl Links {
     pub(super) fn new(config: &Config, random: u64) -> Self {
         Self {
-            links: BTreeMap::new(),
+            links: LiteMap::new(),
             touched: SmallVec::new(),
             active: BTreeSet::new(),
             due_ms: None,
@@ -43,7 +44,7 @@ impl Links {
     #[cfg(feature = "sim")]
     pub(crate) fn set_least_room(&mut self, bytes: Option<usize>) {
         self.rule.least_bytes = bytes.unwrap_or(super::LEAST_BYTES);
-        for link in self.links.values_mut() {
+        for (_, link) in &mut self.links {
             link.rule.least_bytes = self.rule.least_bytes;
         }
         // The bytes that were too few for a mark may now fill the room.
@@ -77,9 +78,9 @@ impl Links {
     }
 
     pub(crate) fn drop_held(&mut self) {
-        self.links
-            .values_mut()
-            .for_each(|it| it.drop_held(u64::MAX));
+        for (_, link) in &mut self.links {
+            link.drop_held(u64::MAX);
+        }
     }
 
     /// Returns the span of the most distant of `peers`.

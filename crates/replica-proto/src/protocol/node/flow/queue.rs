@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use litemap::LiteMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::parked::Parked;
@@ -74,7 +75,7 @@ type Line = (Class, PartitionId, Option<NodeId>);
 type Turn = (i64, u64);
 
 /// The lines that have yet to be offered room.
-pub(crate) struct Round(BTreeMap<Class, BTreeSet<(Turn, Line)>>);
+pub(crate) struct Round(LiteMap<Class, BTreeSet<(Turn, Line)>>);
 
 #[derive(Debug, Default)]
 struct Backlog {
@@ -91,7 +92,7 @@ pub(crate) struct Queue {
     lines: BTreeMap<Line, BTreeSet<Turn>>,
     clients: HashSet<RequestId, FixedState>,
     arrivals: u64,
-    backlogs: BTreeMap<Class, Backlog>,
+    backlogs: LiteMap<Class, Backlog>,
     rule: Rule,
     max_pending: usize,
     is_refusing: bool,
@@ -140,7 +141,7 @@ impl Queue {
             lines: BTreeMap::new(),
             clients: HashSet::with_hasher(FixedState::with_seed(hash_seed)),
             arrivals: 0,
-            backlogs: BTreeMap::new(),
+            backlogs: LiteMap::new(),
             rule: Rule {
                 span_ms: config.request_timeout_ms / URGENT_DIVISOR,
                 ..Rule::new(config)
@@ -220,7 +221,7 @@ impl Queue {
 
     /// Begins to offer room to the first request of each line.
     pub(crate) fn round(&self) -> Round {
-        let mut round = Round(BTreeMap::new());
+        let mut round = Round(LiteMap::new());
         self.lines
             .keys()
             .for_each(|line| self.offer(*line, &mut round));

@@ -1,13 +1,12 @@
 //! One forwarded request, and when it moves on to another replica.
 
-use std::collections::BTreeMap;
-
 use super::Next;
 use super::avoided::Avoided;
 use crate::api::{Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::protocol::node::flow::{Charge, Flow, Peers, Size};
 use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
 use crate::protocol::{NodeMessage, Now};
+use litemap::LiteMap;
 
 pub(super) struct Pending<P: Policy> {
     pub(super) request: RequestId,
@@ -86,7 +85,7 @@ impl<P: Policy> Pending<P> {
     pub(super) fn prepare_copy(
         &mut self,
         unacknowledged: &Unacknowledged,
-        (epochs, avoided): (&BTreeMap<NodeId, u64>, &Avoided),
+        (epochs, avoided): (&LiteMap<NodeId, u64>, &Avoided),
         flow: &mut Flow,
         now_ms: u64,
     ) -> bool {
@@ -145,7 +144,7 @@ impl<P: Policy> Pending<P> {
     /// Turns to the [next](Self::next) owner.
     pub(super) fn ask_next(
         &mut self,
-        epochs: &BTreeMap<NodeId, u64>,
+        epochs: &LiteMap<NodeId, u64>,
         avoided: &Avoided,
         flow: &mut Flow,
         now_ms: u64,

@@ -7,7 +7,8 @@
 
 use crdt::Lattice as _;
 use crdt::causal::{CausalContext, Cell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use litemap::LiteMap;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::contexts::{MAX_CONTEXTS, Shared, has_marks, replace_contexts};
@@ -31,9 +32,9 @@ pub(in crate::protocol::node) struct Baselines {
     /// The base context at the latest look for quiet writers, and the time of the next.
     earlier: CausalContext,
     next_ms: u64,
-    sent: BTreeMap<NodeId, Sent>,
+    sent: LiteMap<NodeId, Sent>,
     /// The baselines of each peer, the latest first.
-    received: BTreeMap<NodeId, VecDeque<Baseline>>,
+    received: LiteMap<NodeId, VecDeque<Baseline>>,
 }
 
 #[derive(Debug, Clone)]

@@ -6,6 +6,7 @@
 
 use crdt::ReplicaId;
 use crdt::causal::{CausalContext, Dot, DotRange};
+use litemap::LiteMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ pub(super) struct Reference {
 #[derive(Debug, Default)]
 pub(super) struct Received {
     by_mark: BTreeMap<u64, (PartitionId, CausalContext)>,
-    partitions: BTreeMap<PartitionId, Latest>,
+    partitions: LiteMap<PartitionId, Latest>,
     last_mark: u64,
 }
 
@@ -78,7 +79,7 @@ impl Received {
 
     /// Sends full requests to `peer` until it shows again that it has the events.
     pub(super) fn forget(&mut self, peer: NodeId) {
-        for latest in self.partitions.values_mut() {
+        for (_, latest) in &mut self.partitions {
             latest.holders.remove(&peer);
         }
     }

@@ -3,6 +3,7 @@
 use crdt::ReplicaId;
 use crdt::causal::{CausalContext, Cell, DotRange};
 use crdt::store::{Closed, OwnerView, Promises};
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -39,7 +40,7 @@ pub(super) struct History {
     /// `None` while the partition has no previous incarnation.
     current: Option<Snapshot>,
     previous: VecDeque<Snapshot>,
-    peers: BTreeMap<NodeId, Digest>,
+    peers: LiteMap<NodeId, Digest>,
     /// The empty values that abbreviated messages share.
     blank: (Arc<OwnerView>, Arc<Closed>),
 }

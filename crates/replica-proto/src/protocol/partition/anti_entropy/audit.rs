@@ -9,7 +9,7 @@
 //! disagrees with, and an operator decides.
 
 use crdt::ReplicaId;
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 use crate::api::{NodeId, Policy, node_of};
 use crate::protocol::checksum;
@@ -28,7 +28,7 @@ pub(crate) struct Audits {
     /// The local digest and checksum, as last computed.
     own: Option<(u128, u128)>,
     /// The incarnation, digest and checksum that each peer reported last.
-    reported: BTreeMap<NodeId, (ReplicaId, u128, u128)>,
+    reported: LiteMap<NodeId, (ReplicaId, u128, u128)>,
 }
 
 impl Audits {

@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use crdt::causal::CausalContext;
 use crdt::store::Cut;
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 use std::ops::Range;
 
 use crate::api::NodeId;
@@ -23,7 +23,7 @@ pub(super) enum Tail {
 
 /// The tail of the latest reply to each peer. It has no time limit, because a slow link can take any time.
 #[derive(Debug, Default)]
-pub(crate) struct Tails(BTreeMap<NodeId, Tail>);
+pub(crate) struct Tails(LiteMap<NodeId, Tail>);
 
 /// Returns the position of the message that ends a reply of `count` messages. If the peer `lacks_more`,
 /// about a third of them follow as the tail.

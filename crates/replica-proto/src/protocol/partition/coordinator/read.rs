@@ -37,7 +37,6 @@
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Cell as _};
 use crdt::store::Listing;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::limits::{check_reachable, replicas_needed};
@@ -380,11 +379,12 @@ impl<P: Policy> PendingReads<P> {
             return;
         }
         pending.with_knowledge = true;
-        let (digest_only, full): (BTreeMap<_, _>, _) = std::mem::take(&mut pending.replies)
-            .into_iter()
-            .partition(|(_, digest)| *digest == queried);
-        pending.replies = full;
-        for replica in digest_only.into_keys() {
+        let replies = pending.replies.iter();
+        let digest_only: Vec<NodeId> = replies
+            .filter_map(|(replica, digest)| (*digest == queried).then_some(*replica))
+            .collect();
+        for replica in digest_only {
+            pending.replies.remove(&replica);
             cx.send(replica, pending.query(read));
         }
     }

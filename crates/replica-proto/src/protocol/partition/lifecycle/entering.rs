@@ -10,7 +10,8 @@
 
 use crdt::causal::CausalContext;
 use crdt::{Lattice as _, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use litemap::LiteMap;
+use std::collections::BTreeSet;
 
 use super::old_disks;
 use crate::api::{Config, NodeId, Policy};
@@ -29,7 +30,7 @@ pub(super) struct Entering {
     /// Whether the data is a learner's copy. The node then was no replica of the previous epoch.
     is_newcomer: bool,
     /// For each source, whether it has entered the epoch, and the incarnations that it has retired.
-    sources: BTreeMap<NodeId, (bool, Retired)>,
+    sources: LiteMap<NodeId, (bool, Retired)>,
     /// The events that any source has reported.
     reported: CausalContext,
     /// The nodes that have reported in this epoch, and under the current view, that they have no

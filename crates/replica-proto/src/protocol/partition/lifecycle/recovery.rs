@@ -30,7 +30,8 @@
 use bytes::Bytes;
 use crdt::store::Knowledge;
 use crdt::{ReplicaId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use litemap::LiteMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::entering::Entering;
@@ -46,7 +47,7 @@ use crate::protocol::partition::membership::{Membership, Role};
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
     /// The peers that have replied to the hello, and whether each is reconciled.
-    hellos: BTreeMap<NodeId, bool>,
+    hellos: LiteMap<NodeId, bool>,
     pub(crate) sources: Sources,
     /// Whether an operator has allowed the node to finish with fewer sources.
     is_loss_accepted: bool,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use crdt::ReplicaId;
 use crdt::store::Knowledge;
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 use std::sync::Arc;
 
 use crate::api::{NodeId, Policy};
@@ -14,7 +14,7 @@ use crate::protocol::partition::context::Context;
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     /// The incarnation of each source, and its causal context in its first reply.
-    pub(super) targets: BTreeMap<NodeId, (ReplicaId, Arc<Knowledge<Bytes>>)>,
+    pub(super) targets: LiteMap<NodeId, (ReplicaId, Arc<Knowledge<Bytes>>)>,
     /// Whether the first source is asked for a full state transfer, instead of its event log.
     pub(super) starts_with_transfer: bool,
 }

@@ -6,7 +6,7 @@
 
 use crdt::ReplicaId;
 use crdt::causal::CausalContext;
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 use std::sync::Arc;
 
 use super::{Membership, Peers};
@@ -32,7 +32,7 @@ pub(crate) struct Seating {
     pub(crate) version: u32,
     pub(crate) assignment: Assignment,
     /// The causal context that each learner reported last.
-    learners: BTreeMap<NodeId, CausalContext>,
+    learners: LiteMap<NodeId, CausalContext>,
 }
 
 /// Returns the incarnation that marks the seat at `position` as ended.

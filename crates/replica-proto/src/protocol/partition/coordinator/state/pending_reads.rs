@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 use crdt::causal::CausalContext;
+use litemap::LiteMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ pub(crate) struct PendingRead<P: Policy> {
     pub(crate) refusals: BTreeSet<NodeId>,
     /// The digest of the live events at each replica that has replied. A reply is merged at once,
     /// so it still counts if its sender loses its data later.
-    pub(crate) replies: BTreeMap<NodeId, u128>,
+    pub(crate) replies: LiteMap<NodeId, u128>,
     pub(crate) sloppy: SloppyRead,
     /// `None` once all replicas have been queried.
     pub(crate) hedge: Option<Hedge>,
@@ -231,7 +232,7 @@ impl<P: Policy> PendingRead<P> {
             with_knowledge: false,
             known: None,
             refusals: BTreeSet::new(),
-            replies: BTreeMap::new(),
+            replies: LiteMap::new(),
             sloppy: SloppyRead::default(),
             hedge: None,
             timer,
