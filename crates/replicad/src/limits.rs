@@ -137,9 +137,16 @@ impl Limits {
 
 /// The default timeout of a request, in milliseconds.
 ///
-/// redis-py and go-redis resend a command that has no reply after 5 s. A command that reads and
-/// then writes makes two requests, and must still get its reply before that.
+/// redis-py and go-redis resend a command that has no reply after 5 s. The [`reply_timeout_ms`]
+/// must be shorter.
 pub(crate) const REQUEST_TIMEOUT_MS: u64 = 2_000;
+const _: () = assert!(reply_timeout_ms(REQUEST_TIMEOUT_MS) < 5_000);
+
+/// Returns how long a client waits for the lock, the read and the write of one key together. A read
+/// and a write that both time out still report their own errors.
+pub(crate) const fn reply_timeout_ms(request_timeout_ms: u64) -> u64 {
+    request_timeout_ms * 9 / 4
+}
 
 /// The largest limit that can be configured for keys, and so the size of the largest stored key.
 ///

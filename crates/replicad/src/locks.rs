@@ -34,6 +34,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::limits::REQUEST_TIMEOUT_MS;
 use crate::model::lock;
 pub(crate) use claim::Claim;
 use claims::Claims;
@@ -171,6 +172,14 @@ impl Locks {
 
     pub(crate) const fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// Returns the node's request timeout, or the default while the node does not serve.
+    pub(crate) fn request_timeout_ms(&self) -> u64 {
+        let seats = &self.state().seats;
+        seats
+            .as_ref()
+            .map_or(REQUEST_TIMEOUT_MS, |it| it.timeout_ms)
     }
 
     /// Returns a priority below all that this node has heard of.
@@ -312,7 +321,7 @@ impl Environment for OneProcess {
             partitions: vec![seat],
             is_first_start: true,
             running: Vec::new(),
-            timeout_ms: 0,
+            timeout_ms: REQUEST_TIMEOUT_MS,
         })
     }
 

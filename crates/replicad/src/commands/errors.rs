@@ -135,6 +135,13 @@ pub(super) fn lock_lost(has_changed: bool) -> Reply {
     })
 }
 
+/// Returns the error for a command that goes on without its client.
+pub(super) fn too_slow(limit_ms: u64) -> Reply {
+    Reply::Error(format!(
+        "{UNCERTAIN} the command has not ended within {limit_ms} ms, and may still take effect"
+    ))
+}
+
 /// Returns the error for a key that needs another lock than its transaction has taken.
 pub(super) fn changed_type() -> Reply {
     Reply::Error(

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use replica::Level;
 use replica::api::Floor;
 use replica::policies::register::{Condition, DeadlineCondition, Expiry, Step, StepResult};
+use std::time::Duration;
 
 use super::key_lock::KeyLock;
 use super::route::{Round, Router, Rules, of_string};
@@ -14,8 +15,9 @@ use crate::commands::ask::absence::Repeats;
 use crate::commands::ask::notice::Notice;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::{Executed, Pending};
-use crate::commands::errors::{although, changed_type, is_refusal, mismatch};
+use crate::commands::errors::{although, changed_type, is_refusal, mismatch, too_slow};
 use crate::commands::order::{Entry, Kind};
+use crate::limits::reply_timeout_ms;
 use crate::model::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
 use crate::model::store::{RecordProbe, Space, overwrites};
@@ -164,9 +166,19 @@ impl KeyRun {
         let is_held = self.lock.as_mut().is_none_or(KeyLock::request);
         let survey = (is_held && guess.is_none()).then(|| self.survey());
         let share = self.asker.share.upgrade();
-        detached(async move {
+        let count = self.ops.len();
+        let limit_ms = reply_timeout_ms(self.asker.shared.backend.locks().request_timeout_ms());
+        let results = detached(async move {
             let _held = share;
             self.rounds(guess, survey, entry).await
+        });
+        if tokio::runtime::Handle::try_current().is_err() {
+            return results;
+        }
+        // The time counts from the first poll, when the connection's earlier commands have replied.
+        Box::pin(async move {
+            let results = tokio::time::timeout(Duration::from_millis(limit_ms), results).await;
+            results.unwrap_or_else(|_| (0..count).map(|_| Err(too_slow(limit_ms))).collect())
         })
     }
 

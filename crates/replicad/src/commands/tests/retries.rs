@@ -257,3 +257,24 @@ fn a_write_to_a_node_whose_storage_had_already_failed_is_not_uncertain() {
     c.node.state().failed.push(node);
     assert!(c.error("SET k v").starts_with("STORAGEFAILED "));
 }
+
+/// A client resends a command that has no reply after its socket timeout.
+#[tokio::test]
+async fn command_whose_steps_never_end_still_gets_a_reply() {
+    let start = |line| {
+        let mut c = Connection::new();
+        c.node.state().holding = true;
+        let Started::Waiting(reply) = c.start(line) else {
+            panic!("{line} does not wait for the node");
+        };
+        let reply = tokio::time::timeout(std::time::Duration::from_secs(60), reply);
+        (c, tokio::spawn(reply))
+    };
+    for (_connection, reply) in ["INCR k", "HINCRBY k f 1", "SET k v NX"].map(start) {
+        let reply = reply.await.expect("no panic");
+        assert!(
+            matches!(&reply, Ok(Reply::Error(error)) if error.starts_with("UNCERTAIN")),
+            "{reply:?}"
+        );
+    }
+}
