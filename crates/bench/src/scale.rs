@@ -16,6 +16,7 @@ use crate::report::Report;
 pub fn rows(report: &mut Report) -> Fallible<()> {
     gossip::rows(report)?;
     members::rows(report)?;
+    members::writes::rows(report)?;
     catch_up::rows(report)?;
     overload::rows(report)
 }

@@ -21,6 +21,8 @@ pub(super) enum Job {
     CatchUp(catch_up::Store, catch_up::Case),
     /// A cluster with this many members.
     Members(members::Library, u16),
+    /// A cluster whose members write.
+    Writes(members::Library),
     /// The member with this index.
     Member(members::Library, u16),
 }
@@ -33,7 +35,10 @@ impl Job {
 
     pub fn command(&self) -> Fallible<Command> {
         let program = std::env::current_exe()?;
-        let mut command = if matches!(self, Self::CatchUp(..) | Self::Members(..)) {
+        let mut command = if matches!(
+            self,
+            Self::CatchUp(..) | Self::Members(..) | Self::Writes(_)
+        ) {
             let mut unshare = Command::new("unshare");
             unshare.args(["--map-root-user", "--net"]).arg(program);
             unshare
@@ -65,6 +70,7 @@ fn measure(text: &str) -> Fallible<Value> {
         Job::Chitchat(size) => json!(chitchat::converge(size)?),
         Job::CatchUp(store, case) => json!(catch_up::measure(&store, case)?),
         Job::Members(library, nodes) => json!(members::measure(library, nodes)?),
+        Job::Writes(library) => json!(members::writes::measure(library)?),
         Job::Member(library, index) => members::serve(library, index).map(|()| Value::Null)?,
     })
 }

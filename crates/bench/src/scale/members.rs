@@ -2,6 +2,7 @@
 
 mod node;
 mod processes;
+pub mod writes;
 
 use serde::{Deserialize, Serialize};
 use std::thread::sleep;

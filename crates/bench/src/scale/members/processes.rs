@@ -1,12 +1,13 @@
 //! The members' processes, and how many members each of them lists.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use super::Library;
+use super::writes::Delays;
 use crate::Fallible;
 use crate::scale::job::Job;
 
@@ -20,6 +21,9 @@ pub struct Processes {
     /// Each report is the index of a process, and the number of members that it lists.
     reporter: Sender<(u16, usize)>,
     reports: Receiver<(u16, usize)>,
+    /// Each process sends its delays once, after the writes.
+    delay_reporter: Sender<Delays>,
+    delays: Receiver<Delays>,
 }
 
 struct Process {
@@ -30,7 +34,10 @@ struct Process {
 impl Processes {
     pub fn new(library: Library) -> Self {
         let (reporter, reports) = channel();
+        let (delay_reporter, delays) = channel();
         Self {
+            delay_reporter,
+            delays,
             library,
             running: BTreeMap::new(),
             leaving: Vec::new(),
@@ -46,6 +53,27 @@ impl Processes {
             Ok(std::fs::read_dir(directory)?.count() as f64)
         };
         self.running.values().map(count).collect()
+    }
+
+    /// Returns the CPU time of the running processes.
+    pub fn cpu_time(&self) -> Fallible<Duration> {
+        let mut nanos = 0;
+        for process in self.running.values() {
+            for thread in std::fs::read_dir(format!("/proc/{}/task", process.child.id()))? {
+                let counters = std::fs::read_to_string(thread?.path().join("schedstat"))?;
+                nanos += counters.split(' ').next().unwrap_or("").parse::<u64>()?;
+            }
+        }
+        Ok(Duration::from_nanos(nanos))
+    }
+
+    /// Lets all processes make their writes, and returns the delays at each.
+    pub fn write(&mut self) -> Fallible<Vec<Delays>> {
+        for process in self.running.values_mut() {
+            writeln!(process.child.stdin.as_mut().expect("it is piped"))?;
+        }
+        let next = |_| Ok(self.delays.recv_timeout(TIMEOUT)?);
+        self.running.keys().map(next).collect()
     }
 
     /// Returns the seconds from the start of `change` until all list as many members as are
@@ -72,9 +100,15 @@ impl Processes {
         let mut child = command.spawn()?;
         let output = BufReader::new(child.stdout.take().expect("it is piped"));
         let reporter = self.reporter.clone();
+        let delay_reporter = self.delay_reporter.clone();
         std::thread::spawn(move || {
-            let mut counts = output.lines().map_while(|line| line.ok()?.parse().ok());
-            counts.try_for_each(|members| reporter.send((index, members)))
+            for line in output.lines().map_while(Result::ok) {
+                if let Ok(members) = line.parse() {
+                    let _has_ended = reporter.send((index, members));
+                } else if let Ok(delays) = serde_json::from_str(&line) {
+                    let _has_ended = delay_reporter.send(delays);
+                }
+            }
         });
         self.running.insert(index, Process { child, members: 0 });
         Ok(())
