@@ -44,6 +44,9 @@
 //! The first four are in the [`Context`], which the others borrow for each call. Those never
 //! call each other. They return results, and [`Partition`] passes the results on.
 
+// The large entry points have `#[inline(never)]`. A crate then reuses the code that a dependency has
+// compiled for the same policy, where an optimised build would otherwise compile all of it again.
+
 mod anti_entropy;
 mod backoff;
 mod ballot_log;
@@ -203,6 +206,7 @@ impl<P: Policy> Partition<P> {
 
     /// Chooses another source for a waiting bulk request to `node`, which another partition has
     /// found silent.
+    #[inline(never)]
     pub(super) fn avoid_source(&mut self, node: NodeId, now: Now) {
         if self.cx.fetcher.avoid(node, now.elapsed_ms) {
             self.advance_time(now);
@@ -273,6 +277,7 @@ impl<P: Policy> Partition<P> {
 
     /// Starts a client request, with this node as its coordinator. The result arrives as an
     /// [`Output::Reply`] with the same `id`.
+    #[inline(never)]
     pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
         self.cx.now = now;
         match self.check_serving() {
@@ -304,6 +309,7 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Starts the overwrites of `key` that wait behind other operations on the key.
+    #[inline(never)]
     pub(crate) fn start_queued_overwrites(&mut self, key: &Bytes, now: Now) {
         self.cx.now = now;
         if self.state() != State::Entering {
@@ -329,6 +335,7 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Processes a message that the driver received from the peer `from`.
+    #[inline(never)]
     pub fn handle_message(&mut self, from: NodeId, envelope: Envelope<P::Cell>, now: Now) {
         self.cx.now = now;
         if let Message::Hint(message) = envelope.message {
@@ -364,6 +371,7 @@ impl<P: Policy> Partition<P> {
     /// Runs the timers that are due: request timeouts, retransmissions and periodic anti-entropy.
     ///
     /// Call this at the time that [`deadline`](Self::deadline) returns.
+    #[inline(never)]
     pub fn handle_timeout(&mut self, now: Now) {
         self.cx.now = now;
         if self.lifecycle.has_failed() {
@@ -390,6 +398,7 @@ impl<P: Policy> Partition<P> {
     ///
     /// Pending requests that can no longer reach enough replicas fail immediately. The report is a
     /// hint for routing requests: a wrong report cannot violate safety.
+    #[inline(never)]
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         let cx = &mut self.cx;
         cx.now = now;
@@ -436,6 +445,7 @@ impl<P: Policy> Partition<P> {
     /// Call this only on an explicit operator command, when too few up-to-date replicas remain.
     /// Recovery then needs no more replicas than are both up to date and reachable.
     #[doc(alias = "force recovery")]
+    #[inline(never)]
     pub fn handle_accept_loss(&mut self, now: Now) {
         self.cx.now = now;
         if self.lifecycle.accept_loss(&mut self.cx) {
@@ -452,6 +462,7 @@ impl<P: Policy> Partition<P> {
     /// Pass the unsent outputs that came with the failed batch as `dropped`. Each client reply in
     /// `dropped` is replaced by [`RequestError::StorageFailed`]. All pending requests fail with the
     /// same error.
+    #[inline(never)]
     pub fn handle_storage_failure(&mut self, error: &StorageError, dropped: &[Output<P::Cell>]) {
         let unsent = self.cx.take_outputs();
         let replies = dropped

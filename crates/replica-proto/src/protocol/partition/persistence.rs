@@ -78,6 +78,7 @@ impl<P: Policy> Partition<P> {
     /// nothing has changed, if [`Config::durable`](crate::api::Config::durable) is off, or if a
     /// commit has failed.
     #[must_use = "what is taken is not given out again"]
+    #[inline(never)]
     pub fn take_batch(&mut self) -> Option<WriteBatch> {
         // After a failed commit, the state in memory refers to rows that the storage may lack.
         if !self.cx.config.durable || self.lifecycle.has_failed() {

@@ -35,6 +35,7 @@ impl<P: Policy> Partition<P> {
     ///
     /// `is_new` says that the partition has never held data. The caller must have checked `config`.
     #[doc(hidden)]
+    #[inline(never)]
     pub fn take_seat(
         config: Config,
         placing: Placing<'_>,
@@ -68,6 +69,7 @@ impl<P: Policy> Partition<P> {
     ///
     /// The stored assignment may be newer or older than the node's layout. The caller must have
     /// checked `config`, and under a layout must call [`follow`](Self::follow) next.
+    #[inline(never)]
     pub(crate) fn open(
         config: Config,
         (start, storage): (Start, &dyn Storage),
@@ -167,6 +169,7 @@ impl<P: Policy> Partition<P> {
     /// the node has lost its seat, and must [give it up](Self::give_up_seat).
     #[must_use]
     #[doc(hidden)]
+    #[inline(never)]
     pub fn follow(&mut self, placing: Placing<'_>, now: Now) -> bool {
         self.cx.now = now;
         let members = &self.cx.members;
@@ -210,6 +213,7 @@ impl<P: Policy> Partition<P> {
 
     /// Fails the requests in flight, and returns their replies and the batch that removes all rows.
     #[doc(hidden)]
+    #[inline(never)]
     pub fn give_up_seat(mut self) -> Ready<P::Cell> {
         self.coordinator.abort_all(&mut self.cx);
         let mut outputs = self.cx.take_outputs();

@@ -126,6 +126,7 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Creates a replica without data from a configuration that the caller has checked.
+    #[inline(never)]
     pub(super) fn unchecked(config: Config, random: u64, now: Now) -> Self {
         Self {
             coordinator: Coordinator::new(&config, random),
