@@ -287,6 +287,7 @@ impl<P: Policy> Node<P> {
         if self.leaver.is_some() {
             produced.retain(|it| !departure::is_confirmation(it));
         }
+        self.outbox.pause_ms = self.push_pause_ms();
         self.outbox.pass(
             &mut self.flow.links,
             &mut produced,

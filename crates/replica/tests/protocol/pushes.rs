@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
-use replica::api::{OperationId, PartitionId, RequestId, SiblingWrite};
+use replica::api::{Gossip, OperationId, PartitionId, RequestId, SiblingWrite};
 use replica::protocol::{Message, MessageOf, Node, NodeOutput, Now};
 use replica::storage::StorageError;
 use replica::{Command, Config, Level, Lww, MultiValue, NodeId, Policy, Request};
@@ -354,4 +354,57 @@ fn pushes_alone_bring_replicas_with_siblings_together() {
     write_at_random::<MultiValue>(|key, value| {
         Command::write(key, value.map_or(SiblingWrite::Delete, SiblingWrite::Put))
     });
+}
+
+/// Lets a gossip node write every 5 ms for 400 ms. Returns the time and the number of keys of each
+/// message with writes that it sends to node 2.
+fn steady_gossip_pushes(nodes: u32) -> Vec<(u64, usize)> {
+    let mut config = Config::new(NodeId(1), nodes);
+    config.gossip = Some(Gossip {
+        fanout: 5,
+        peers: Vec::new(),
+    });
+    let mut now = Now::default();
+    let mut node: Node = Node::bootstrap(config, 1, now).expect("a valid node");
+    node.collect_pushes(true);
+    let mut pushes = Vec::new();
+    for ms in 0..500 {
+        now.elapsed_ms = ms;
+        if ms < 400 && ms % 5 == 0 {
+            let put = Command::put(ms.to_string().into(), "value".into());
+            node.handle_request(RequestId(ms), Request::new(put, Level::One), now);
+        } else if node.deadline() <= Some(ms) {
+            node.handle_timeout(now);
+        } else {
+            continue;
+        }
+        for output in node.take_ready().outputs {
+            if let NodeOutput::Send { to, message } = output
+                && let Some((_, envelope)) = message.envelope().filter(|_| to == NodeId(2))
+            {
+                pushes.push((ms, envelope.message.listings().len()));
+            }
+        }
+    }
+    pushes.retain(|(_, keys)| *keys > 0);
+    pushes
+}
+
+#[test]
+fn gossip_node_that_reaches_all_peers_pushes_each_write_at_once() {
+    for nodes in [2, 6] {
+        let expected = Vec::from_iter((0..400).step_by(5).map(|ms| (ms, 1)));
+        assert_eq!(steady_gossip_pushes(nodes), expected);
+    }
+}
+
+#[test]
+fn gossip_node_with_more_peers_collects_steady_writes() {
+    for nodes in [7, 9, 12] {
+        let pushes = steady_gossip_pushes(nodes);
+        let keys: usize = pushes.iter().map(|it| it.1).sum();
+        assert_eq!(pushes[0].1, 1, "the first write goes alone: {pushes:?}");
+        assert!(pushes.len() <= 6 && keys >= 20, "{pushes:?}");
+        assert!(pushes.last().is_some_and(|it| it.0 >= 380), "{pushes:?}");
+    }
 }

@@ -7,6 +7,9 @@ use crate::api::{Config, NodeId, Policy};
 use crate::protocol::Envelope;
 use crate::protocol::message::{BatchKind, batch_kind, extend_batch};
 
+/// The time between two messages of pushes from a gossip node with many peers to one of them.
+const PUSH_PAUSE_MS: u64 = 100;
+
 impl<P: Policy> Node<P> {
     /// Turns the batching of replicated writes on or off. It is off by default.
     ///
@@ -26,6 +29,25 @@ impl<P: Policy> Node<P> {
     #[doc(hidden)]
     pub const fn collect_pushes(&mut self, is_collecting: bool) {
         self.outbox.is_collecting = is_collecting;
+    }
+
+    /// Returns the least time between two messages of pushes to one peer.
+    ///
+    /// If a gossip node has more peers than its fanout, some nodes get each write only through
+    /// anti-entropy, which takes longer than this pause. Without the pause, a message for each write
+    /// and peer is most of a busy cluster's work.
+    pub(super) fn push_pause_ms(&self) -> u64 {
+        let gossip = self
+            .config
+            .gossip
+            .as_ref()
+            .zip(self.partitions.values().next());
+        match gossip {
+            Some((gossip, partition)) if partition.peer_ids().len() > gossip.fanout as usize => {
+                PUSH_PAUSE_MS.min(self.config.sync_interval_ms / 5)
+            }
+            _ => 0,
+        }
     }
 }
 

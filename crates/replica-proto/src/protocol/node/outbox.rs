@@ -20,6 +20,8 @@ pub(super) struct Outbox<P: Policy> {
     pub(super) is_collecting: bool,
     collected: BTreeMap<NodeId, Collected<P>>,
     limits: Limits,
+    /// How long the pushes to a peer are collected after some have gone, even if the peer reacts.
+    pub(super) pause_ms: u64,
     /// When the pushes that wait for the clock may go.
     pub(super) due_ms: Option<u64>,
     /// A buffer for the messages that go last. It is empty between calls.
@@ -40,6 +42,7 @@ impl<P: Policy> Outbox<P> {
             is_collecting: false,
             collected: BTreeMap::new(),
             limits: Limits::new(config),
+            pause_ms: 0,
             due_ms: None,
             deferred: Vec::new(),
         }
@@ -85,10 +88,15 @@ impl<P: Policy> Outbox<P> {
         self.due_ms = None;
         self.collected.retain(|to, collected| {
             let mut way = Way::new(*to, links, outputs, now_ms);
-            if self.is_collecting && way.link.pushed_ms == Some(now_ms) {
-                self.due_ms = Some(now_ms + 1);
-            } else {
+            let next_ms = way.link.pushed_ms.map_or(0, |ms| ms + 1);
+            let next_ms = next_ms.max(way.link.collects_until_ms);
+            if self.is_collecting && now_ms < next_ms {
+                self.due_ms = Some(self.due_ms.map_or(next_ms, |ms| ms.min(next_ms)));
+            } else if !collected.is_empty() {
                 way.send_collected(collected);
+                if collected.is_empty() {
+                    way.link.collects_until_ms = now_ms + self.pause_ms;
+                }
             }
             !collected.is_empty()
         });

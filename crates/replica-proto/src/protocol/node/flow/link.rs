@@ -33,6 +33,8 @@ pub(crate) struct Link {
     pub(super) busy_until_ms: u64,
     /// When collected pushes last went out, unless other messages have crossed the link since.
     pub(crate) pushed_ms: Option<u64>,
+    /// Until when further pushes are collected, whatever else crosses the link.
+    pub(crate) collects_until_ms: u64,
 }
 
 /// A delay that counts for a while.
@@ -74,6 +76,7 @@ impl Link {
             slowness: Report::default(),
             busy_until_ms: 0,
             pushed_ms: None,
+            collects_until_ms: 0,
         }
     }
 
