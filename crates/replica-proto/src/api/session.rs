@@ -186,6 +186,14 @@ impl Token {
         }
     }
 
+    /// Prunes like [`prune`](Self::prune), but first checks the partition's own entry. That entry
+    /// has the dots of all of the partition's keys, so their entries need no visit if it is unaffected.
+    pub(crate) fn prune_if_stable(&mut self, partition: PartitionId, stable: &CausalContext) {
+        if self.seen_in(partition).any(|seen| seen.intersects(stable)) {
+            self.prune(partition, stable);
+        }
+    }
+
     /// Iterates over what the session has read and written in `partition`, of any key.
     pub(crate) fn seen_in(&self, partition: PartitionId) -> impl Iterator<Item = &CausalContext> {
         let position = self.partitions.get(&partition).into_iter();
@@ -312,12 +320,19 @@ impl Session {
     /// partitions, so timestamps also respect causal order across partitions.
     pub fn floor_of_writes(&self, key: &[u8]) -> Floor {
         let chosen = self.guarantees;
-        let read = chosen.writes_follow_reads.then_some(self.token.read);
-        let written = chosen.monotonic_writes.then_some(self.token.written);
         Floor {
             context: self.seen_of(key, chosen.writes_follow_reads, chosen.monotonic_writes),
-            time: read.max(written).unwrap_or_default(),
+            time: self.time_of_writes(),
         }
+    }
+
+    /// Returns the timestamp above which the session's next write must lie.
+    #[doc(hidden)]
+    pub fn time_of_writes(&self) -> Timestamp {
+        let chosen = self.guarantees;
+        let read = chosen.writes_follow_reads.then_some(self.token.read);
+        let written = chosen.monotonic_writes.then_some(self.token.written);
+        read.max(written).unwrap_or_default()
     }
 
     /// Returns the session's reads, its writes or both in the partition of `key`, except those that
@@ -379,7 +394,7 @@ impl Session {
                 }
             });
         }
-        self.token.prune(partition, stable);
+        self.token.prune_if_stable(partition, stable);
         self.check_size()
     }
 

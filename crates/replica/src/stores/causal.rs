@@ -6,8 +6,8 @@ use super::bytes_of;
 use crate::driver::{Cluster, ClusterError, NodeHandle};
 use crdt::causal::CausalContext;
 use replica_proto::api::{
-    ClockKind, Command, Guarantees, Level, NodeId, Outcome, PartitionId, RequestError, Session,
-    Token, TokenTooLarge,
+    ClockKind, Command, Floor, Guarantees, Level, NodeId, Outcome, PartitionId, Request,
+    RequestError, Session, Token, TokenTooLarge,
 };
 use std::time::Duration;
 
@@ -251,7 +251,16 @@ impl CausalSession {
             self.session.check_size()?;
         }
         let key = command.key().clone();
-        let mut request = self.session.request(command, self.level);
+        let mut request = if command.is_write() && self.level != Level::Linearizable {
+            // Without a query phase, its timestamp alone orders a last-writer-wins write.
+            let floor = Floor {
+                time: self.session.time_of_writes(),
+                ..Floor::default()
+            };
+            Request::new(command, self.level).after(floor)
+        } else {
+            self.session.request(command, self.level)
+        };
         request.timeout_ms = self.timeout_ms;
         let outcome = node.execute(request)?;
         let _checked_before_the_next_request = self.session.note_per_key(&key, &outcome);

@@ -111,9 +111,8 @@ impl<P: Policy> Partition<P> {
         let time = P::time_of(cell).unwrap_or_default();
         session.note_value(partition, key, cell, time, stable);
         // `stable` counts this replica's own events, which are only safe once they are committed.
-        let has_stable = |seen: &CausalContext| seen.intersects(stable);
-        if committed == Committed::All && session.token().seen_in(partition).any(has_stable) {
-            session.token_mut().prune(partition, stable);
+        if committed == Committed::All {
+            session.token_mut().prune_if_stable(partition, stable);
         }
         Some(cell)
     }
