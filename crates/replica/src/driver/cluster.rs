@@ -5,6 +5,7 @@
     reason = "a driver: it holds the locks, the clock and the randomness that the core is passed"
 )]
 
+mod agreement;
 mod background;
 mod builder;
 mod engine;

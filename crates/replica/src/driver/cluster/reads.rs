@@ -23,7 +23,7 @@ impl<P: Policy> Engine<P> {
         let state = shard.look();
         let own = state.partition.as_ref()?;
         let needed = own.replicas_for_read(key, level)?;
-        if needed > 1 && self.agreeing_replicas(own, key)? < needed {
+        if needed > 1 && self.agreeing_replicas(shard, own, key)? < needed {
             return None;
         }
         see(own, needed)
@@ -31,24 +31,38 @@ impl<P: Policy> Engine<P> {
 
     /// Counts the replicas that have the same state of `key` as `own`, including `own`. A busy one
     /// does not count. Returns `None` if one differs, or if messages would not arrive at once.
-    fn agreeing_replicas(&self, own: &Partition<P>, key: &[u8]) -> Option<usize> {
+    fn agreeing_replicas(&self, shard: &Shard<P>, own: &Partition<P>, key: &[u8]) -> Option<usize> {
         if self.has_latency() || self.links.has_faults() {
             return None;
         }
+        let peers =
+            || (own.peer_ids().iter()).map(|peer| self.shard(*peer, own.config().partition));
+        let changes: Option<u64> = peers().map(|it| Some(it?.agreement.changes())).sum();
+        let changes = changes?;
+        if shard.agreement.holds(changes) {
+            return Some(own.peer_ids().len() + 1);
+        }
+
         let digest_at = |it: &Partition<P>| it.replica().map().get(key).map_or(0, live_digest);
-        let digest = digest_at(own);
         let mut agreeing = 1;
-        for peer in own.peer_ids() {
-            let shard = self.shard(*peer, own.config().partition)?;
-            if let Some(state) = shard.try_look()
+        let mut equal = 0;
+        for peer in peers() {
+            if let Some(state) = peer?.try_look()
                 && let Some(other) = state.partition.as_ref()
                 && other.would_reply_to(own)
             {
-                if digest_at(other) != digest {
+                // Replicas that have seen the same writes have the same value of every key (I5).
+                if other.replica().knowledge() == own.replica().knowledge() {
+                    equal += 1;
+                } else if digest_at(other) != digest_at(own) {
                     return None;
                 }
                 agreeing += 1;
             }
+        }
+        // If a peer has changed since `changes` was read, no later sum is that low.
+        if equal == own.peer_ids().len() {
+            shard.agreement.note_agreed(changes);
         }
         Some(agreeing)
     }

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use crdt::causal::{Cell, DotRange};
 use crdt::store::Listing;
-use std::sync::{PoisonError, TryLockError};
+use std::sync::{LockResult, PoisonError, TryLockError};
 
+use super::agreement::Agreement;
 use super::subscription::Subscribers;
 use super::waiting::Waiting;
 use crate::driver::threading::{
@@ -74,6 +75,7 @@ pub(super) struct Shard<P: Policy> {
     pub(super) peers: Vec<NodeId>,
     /// A thread never waits for another node's lock while it holds this one.
     state: RwLock<ShardState<P>>,
+    pub(super) agreement: Agreement,
     inbox: Mutex<Inbox<P::Cell>>,
     pub(super) waiting: Waiting<P::Cell>,
 }
@@ -156,6 +158,7 @@ impl<P: Policy> Shard<P> {
                 owes_all_keys: false,
                 subscribers,
             }),
+            agreement: Agreement::default(),
             inbox: Mutex::default(),
             waiting: Waiting::default(),
         }
@@ -163,9 +166,13 @@ impl<P: Policy> Shard<P> {
 
     /// Takes the lock, however long it takes.
     pub(super) fn enter(&self) -> Guard<'_, P> {
-        self.state
-            .write()
-            .unwrap_or_else(|poisoned| self.bury(poisoned))
+        self.begin_change(self.state.write())
+    }
+
+    /// Every writer passes here before it changes the state.
+    fn begin_change<'a>(&self, locked: LockResult<Guard<'a, P>>) -> Guard<'a, P> {
+        self.agreement.note_change();
+        locked.unwrap_or_else(|poisoned| self.bury(poisoned))
     }
 
     /// Takes the lock, or returns `None` if another writer holds it for long. That writer will
@@ -173,8 +180,10 @@ impl<P: Policy> Shard<P> {
     pub(super) fn try_enter(&self) -> Option<Guard<'_, P>> {
         for _ in 0..SPINS {
             match self.state.try_write() {
-                Ok(guard) => return Some(guard),
-                Err(TryLockError::Poisoned(poisoned)) => return Some(self.bury(poisoned)),
+                Ok(guard) => return Some(self.begin_change(Ok(guard))),
+                Err(TryLockError::Poisoned(poisoned)) => {
+                    return Some(self.begin_change(Err(poisoned)));
+                }
                 Err(TryLockError::WouldBlock) => spin_loop(),
             }
         }

@@ -376,3 +376,34 @@ fn expiring_set_replies_to_its_steps_and_disappears_from_local_reads() -> Result
     assert!(node.local_keys("")?.is_empty());
     Ok(())
 }
+
+#[test]
+fn read_of_all_finds_a_write_that_one_peer_has_made_since_the_replicas_agreed() {
+    for nodes in [2, 3, 5] {
+        let cluster = cluster(nodes);
+        let node = cluster.node(NodeId(1));
+        let get = || node.get(b"key", Level::All, <[u8]>::to_vec);
+        let written = node.execute(Request::new(put("key", "old"), Level::All));
+        assert!(written.is_ok(), "{written:?}");
+        for _ in 0..3 {
+            assert_eq!(get(), Ok(Some(b"old".to_vec())));
+        }
+
+        write_without_sending(&cluster, NodeId(nodes), put("key", "new"));
+        assert_eq!(get(), Ok(Some(b"new".to_vec())));
+    }
+}
+
+/// Makes a write that stays on one node until another asks for it.
+fn write_without_sending(cluster: &Cluster, node: NodeId, command: Command) {
+    let engine = &cluster.inner.engine;
+    let shard = engine.shard(node, PartitionId(0)).expect("a replica");
+    let mut state = shard.enter();
+    let partition = state.partition.as_mut().expect("a running node");
+    partition.handle_request(
+        RequestId(u64::MAX),
+        Request::new(command, Level::One),
+        engine.now(),
+    );
+    drop(partition.take_ready());
+}
