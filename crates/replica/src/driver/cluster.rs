@@ -21,6 +21,7 @@ mod stand_ins;
 mod subscription;
 mod topology;
 mod waiting;
+mod writes;
 
 pub use builder::{ClusterBuilder, ClusterError};
 pub use handle::NodeHandle;

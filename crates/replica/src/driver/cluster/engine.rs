@@ -9,7 +9,7 @@ use super::builder::ClusterError;
 use super::latency::Latency;
 use super::links::Links;
 use super::machine::Machine;
-use super::shard::{Delivery, Guard, Shard};
+use super::shard::{Delivery, Guard, Shard, ShardState};
 use super::topology::Topology;
 use super::waiting::Answer;
 use crate::driver::threading::{AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, unix_ms};
@@ -119,8 +119,9 @@ impl<P: Policy> Engine<P> {
         self.config.placement()
     }
 
-    pub(super) const fn has_latency(&self) -> bool {
-        self.latency.is_some()
+    /// Returns whether every message would arrive, and without a delay.
+    pub(super) fn delivers_at_once(&self) -> bool {
+        self.latency.is_none() && !self.links.has_faults()
     }
 
     /// Iterates over all nodes that were ever members, in ascending order of ID.
@@ -268,10 +269,12 @@ impl<P: Policy> Engine<P> {
         mut state: Guard<'_, P>,
         work: &mut Work<P::Cell>,
     ) {
-        if let Some(partition) = &mut state.partition {
-            let ready = partition.take_ready();
-            debug_assert!(ready.persist.is_none(), "a cluster without storage");
-            self.queue_outputs(shard, partition.epoch(), ready.outputs, work);
+        let ShardState {
+            partition, outputs, ..
+        } = &mut *state;
+        if let Some(partition) = partition {
+            partition.take_outputs(outputs);
+            self.queue_outputs(shard, partition.epoch(), outputs.drain(..), work);
             if P::OFFERS_ATOMIC || P::EXPIRES {
                 self.watch_short_timer(shard, partition);
             }
@@ -293,7 +296,7 @@ impl<P: Policy> Engine<P> {
         &self,
         shard: &Shard<P>,
         epoch: u32,
-        outputs: Vec<Output<P::Cell>>,
+        outputs: impl IntoIterator<Item = Output<P::Cell>>,
         work: &mut Work<P::Cell>,
     ) {
         for output in outputs {

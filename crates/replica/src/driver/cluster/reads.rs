@@ -7,6 +7,7 @@ use crdt::causal::live_digest;
 
 use super::engine::Engine;
 use super::shard::Shard;
+use super::writes::has_same_writes;
 use replica_proto::api::{Level, Policy};
 use replica_proto::protocol::Partition;
 
@@ -32,7 +33,7 @@ impl<P: Policy> Engine<P> {
     /// Counts the replicas that have the same state of `key` as `own`, including `own`. A busy one
     /// does not count. Returns `None` if one differs, or if messages would not arrive at once.
     fn agreeing_replicas(&self, shard: &Shard<P>, own: &Partition<P>, key: &[u8]) -> Option<usize> {
-        if self.has_latency() || self.links.has_faults() {
+        if !self.delivers_at_once() {
             return None;
         }
         let peers =
@@ -51,8 +52,7 @@ impl<P: Policy> Engine<P> {
                 && let Some(other) = state.partition.as_ref()
                 && other.would_reply_to(own)
             {
-                // Replicas that have seen the same writes have the same value of every key (I5).
-                if other.replica().knowledge() == own.replica().knowledge() {
+                if has_same_writes(other, own) {
                     equal += 1;
                 } else if digest_at(other) != digest_at(own) {
                     return None;
@@ -60,7 +60,7 @@ impl<P: Policy> Engine<P> {
                 agreeing += 1;
             }
         }
-        // If a peer has changed since `changes` was read, no later sum is that low.
+        // If a peer has changed since `changes` was read, the record is harmless: it will never match.
         if equal == own.peer_ids().len() {
             shard.agreement.note_agreed(changes);
         }

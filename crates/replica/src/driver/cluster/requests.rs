@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::engine::{Engine, Work};
 use super::shard::Shard;
 use super::waiting::{Answer, Place};
+use super::writes::Peers;
 use crate::driver::threading::Moment;
 use replica_proto::api::{
     Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId,
@@ -132,12 +133,21 @@ impl<P: Policy> Engine<P> {
         let id = RequestId(state.last_request);
         let ends = state.ends;
         work.awaited = Some((node, shard.config.partition, id));
-        let now = self.now();
+        let mut peers = Peers::new();
         match &mut state.partition {
-            Some(partition) => partition.handle_request(id, request, now),
+            Some(own) if self.lock_equal_peers(own, &request, &mut peers) => {
+                let answer =
+                    self.write_to_all(shard, &mut state, &mut peers, id, request, &mut work);
+                work.answer = Some(answer);
+            }
+            Some(own) => own.handle_request(id, request, self.now()),
             None => work.answer = Some(Err(RequestError::NodeFailed(node))),
         }
+        // The replies in `work` belong to this shard, so it is released first.
         self.release(shard, state, &mut work);
+        for (peer, state) in peers {
+            self.release(peer, state, &mut work);
+        }
         self.run(&mut work);
         ControlFlow::Break(match work.answer {
             Some(answer) => answer,

@@ -12,7 +12,7 @@ use crate::driver::threading::{
     Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop, tries,
 };
 use replica_proto::api::{Config, NodeId, PartitionId, Policy, RequestError};
-use replica_proto::protocol::{Envelope, Message, Partition, State, StoreListing};
+use replica_proto::protocol::{Envelope, Message, Output, Partition, State, StoreListing};
 
 /// The attempts to take a busy lock before a message goes into the inbox. They take about as long
 /// as joining a write.
@@ -87,6 +87,8 @@ pub(super) struct ShardState<P: Policy> {
     pub(super) partition: Option<Partition<P>>,
     /// The state machine of a node that is down and has kept its data.
     pub(super) stopped: Option<Box<Partition<P>>>,
+    /// A buffer for the partition's outputs. It is empty while nobody holds the lock.
+    pub(super) outputs: Vec<Output<P::Cell>>,
     pub(super) has_failed: bool,
     pub(super) last_request: u64,
     /// How often the state machine has been dropped. A dropped one replies to no request.
@@ -152,6 +154,7 @@ impl<P: Policy> Shard<P> {
             state: RwLock::new(ShardState {
                 partition: None,
                 stopped: None,
+                outputs: Vec::new(),
                 has_failed: false,
                 last_request: 0,
                 ends: 0,
@@ -179,13 +182,10 @@ impl<P: Policy> Shard<P> {
     /// check the inbox.
     pub(super) fn try_enter(&self) -> Option<Guard<'_, P>> {
         for _ in 0..SPINS {
-            match self.state.try_write() {
-                Ok(guard) => return Some(self.begin_change(Ok(guard))),
-                Err(TryLockError::Poisoned(poisoned)) => {
-                    return Some(self.begin_change(Err(poisoned)));
-                }
-                Err(TryLockError::WouldBlock) => spin_loop(),
+            if let Some(guard) = self.enter_if_free() {
+                return Some(guard);
             }
+            spin_loop();
         }
         // A poisoned result holds a read lock too, so the result must be gone before `enter`.
         if matches!(self.state.try_read(), Err(TryLockError::WouldBlock)) {
@@ -193,6 +193,15 @@ impl<P: Policy> Shard<P> {
         }
         // Only readers hold it. They do not look into the inbox, and are gone in a moment.
         Some(self.enter())
+    }
+
+    /// Takes the lock if that needs no waiting, so the caller may hold another lock.
+    pub(super) fn enter_if_free(&self) -> Option<Guard<'_, P>> {
+        match self.state.try_write() {
+            Ok(guard) => Some(self.begin_change(Ok(guard))),
+            Err(TryLockError::Poisoned(poisoned)) => Some(self.begin_change(Err(poisoned))),
+            Err(TryLockError::WouldBlock) => None,
+        }
     }
 
     /// Takes the lock for reading: for a moment only.
@@ -276,6 +285,7 @@ impl<P: Policy> Shard<P> {
     pub(super) fn end(&self, state: &mut ShardState<P>) {
         state.partition = None;
         state.stopped = None;
+        state.outputs.clear();
         state.has_failed = true;
         state.ends += 1;
         state.subscribers.tell_of_failure();

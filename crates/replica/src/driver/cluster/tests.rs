@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::engine::Work;
 use super::latency::Latency;
 use super::waiting::{Place, Waiting};
+use super::writes::Peers;
 use super::*;
 use crate::api::{PartitionId, RequestId};
 use crate::{Command, Guarantees, Level, Outcome, Request, RequestError, Session};
@@ -406,4 +407,77 @@ fn write_without_sending(cluster: &Cluster, node: NodeId, command: Command) {
         engine.now(),
     );
     drop(partition.take_ready());
+}
+
+#[test]
+fn write_to_all_wins_over_a_write_that_only_one_peer_has() {
+    for nodes in [2, 3, 5] {
+        let cluster = cluster(nodes);
+        let write = |value| {
+            let request = Request::new(put("key", value), Level::All);
+            let outcome = cluster.node(NodeId(1)).execute(request).expect("no faults");
+            assert_eq!(outcome.met().level, Level::All);
+            for node in 1..=nodes {
+                let read = cluster
+                    .node(NodeId(node))
+                    .get(b"key", Level::One, <[u8]>::to_vec);
+                assert_eq!(read, Ok(Some(value.as_bytes().to_vec())), "node {node}");
+            }
+        };
+        write("first");
+        write("second");
+        for _ in 0..5 {
+            write_without_sending(&cluster, NodeId(nodes), put("key", "later by its clock"));
+        }
+        write("third");
+    }
+}
+
+#[test]
+fn quorum_write_among_equal_replicas_reaches_all_under_their_locks() {
+    let cluster = cluster(5);
+    let engine = &cluster.inner.engine;
+    let shard = engine.shard(NodeId(1), PartitionId(0)).expect("a replica");
+    let request = Request::new(put("key", "value"), Level::Quorum);
+    // The replicas must first meet, and the background thread may hold one of the locks.
+    let outcome = (0..100).find_map(|_| {
+        let greeting = Request::new(put("other", "value"), Level::All);
+        cluster
+            .node(NodeId(1))
+            .execute(greeting)
+            .expect("no faults");
+        let mut state = shard.enter();
+        let own = state.partition.as_ref().expect("a running node");
+        let mut peers = Peers::new();
+        let mut work = Work::default();
+        let is_equal = engine.lock_equal_peers(own, &request, &mut peers);
+        let id = RequestId(u64::MAX);
+        is_equal.then(|| {
+            engine.write_to_all(
+                shard,
+                &mut state,
+                &mut peers,
+                id,
+                request.clone(),
+                &mut work,
+            )
+        })
+    });
+    assert!(
+        matches!(
+            outcome,
+            Some(Ok(Outcome::Written {
+                acknowledged: 3,
+                took_effect: true,
+                ..
+            }))
+        ),
+        "{outcome:?}"
+    );
+    for node in 1..=5 {
+        let read = cluster
+            .node(NodeId(node))
+            .get(b"key", Level::One, <[u8]>::to_vec);
+        assert_eq!(read, Ok(Some(b"value".to_vec())), "node {node}");
+    }
 }
