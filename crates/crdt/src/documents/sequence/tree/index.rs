@@ -120,7 +120,7 @@ impl Index {
 
     pub(super) fn index_of(&self, slots: &Text, id: Dot) -> Option<usize> {
         let Position { parent, slot } = self.position(id)?;
-        Some(self.children(parent).search(slots, Child { id, slot }))
+        self.children(parent).index_of(slots, Child { id, slot })
     }
 
     /// Iterates over `node` and its ancestors.
@@ -131,6 +131,9 @@ impl Index {
     /// Returns `ids` with each node before its descendants.
     #[cfg(feature = "json")]
     pub(super) fn top_down(&self, ids: &BTreeSet<Dot>) -> Vec<Dot> {
+        if ids.len() < 2 {
+            return ids.iter().copied().collect();
+        }
         let mut visited = BTreeSet::new();
         let mut sorted = Vec::new();
         for &id in ids {
@@ -217,8 +220,8 @@ impl Index {
     /// Takes out the node `id`, which keeps its children. Returns its parent and its index, or
     /// `None` if the node is not where `slots` puts it.
     pub(super) fn detach(&mut self, slots: &Text, id: Dot) -> Option<(Option<Dot>, usize)> {
-        let index = self.index_of(slots, id)?;
-        let (Position { parent, .. }, time) = self.nodes.remove(&id)?;
+        let (Position { parent, slot }, time) = self.nodes.remove(&id)?;
+        let index = self.children(parent).search(slots, Child { id, slot });
         self.times.remove(&(time, id));
         self.displaced.remove(&id);
         let child = self.children.get_mut(&parent)?.remove(index)?;

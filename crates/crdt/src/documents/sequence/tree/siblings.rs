@@ -45,8 +45,20 @@ impl Siblings {
         self.0.iter().flatten()
     }
 
+    /// Returns the index of `child`, which is one of these.
+    pub(super) fn index_of(&self, slots: &Text, child: Child) -> Option<usize> {
+        match &self.0[..] {
+            // Reading one chunk is faster than looking up one rank.
+            [only] => only.iter().position(|it| it.id == child.id),
+            _ => Some(self.search(slots, child)),
+        }
+    }
+
     /// Returns the index that `child` has, or would have.
     pub(super) fn search(&self, slots: &Text, child: Child) -> usize {
+        if self.0.is_empty() {
+            return 0;
+        }
         let key = child.key(slots);
         let is_before = |other: &Child| other.key(slots) < key;
         let chunk = (self.0).partition_point(|chunk| chunk.last().is_some_and(is_before));

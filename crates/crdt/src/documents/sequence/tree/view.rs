@@ -219,7 +219,7 @@ impl Draft<'_> {
         let Position { parent, slot } = self.old.position(id)?;
         let child = Child { id, slot };
         let (left, come) = self.moves.entry(parent).or_default();
-        let before = self.old.children(parent).search(self.slots, child);
+        let before = self.old.index_of(self.slots, id)?;
         let index = before + come.search(self.slots, child) - left.add(self.slots, child);
         Some((parent, index))
     }
