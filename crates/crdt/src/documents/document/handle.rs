@@ -318,6 +318,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// [`changes_since`](Self::changes_since), provided that this handle has already opened, merged
     /// or written all chunks that precede them.
     ///
+    /// Merging decodes the whole file, except the leading chunks that this handle has opened or
+    /// merged before. A file that has only grown since then costs little more than its new chunks.
+    ///
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
     ///   document of type `T`.

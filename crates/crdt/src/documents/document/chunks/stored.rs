@@ -7,6 +7,8 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::hash::BuildHasher as _;
+use foldhash::fast::FixedState;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +27,9 @@ use crate::lattice::Lattice as _;
 
 /// The smallest unit that a disk writes.
 const SECTOR: usize = 512;
+
+/// The most digests that an ancestry keeps. Each file takes two.
+const MOST_DIGESTS: usize = 128;
 
 type ChunkId = (ReplicaId, u64);
 
@@ -61,6 +66,9 @@ pub(crate) struct Ancestry {
     versions: BTreeMap<ReplicaId, u64>,
     /// The chunks that stand for all that the handle was opened from.
     pub(in crate::documents::document) opened_from: Vec<ChunkId>,
+    /// The [digests](Stored::digests) of the chunks that the handle has recently loaded, oldest
+    /// first. An ID alone would not do, because two copies of one process can use the same IDs.
+    loaded: Vec<u64>,
 }
 
 impl Ancestry {
@@ -82,6 +90,20 @@ impl Ancestry {
     pub(super) fn include(&mut self, (handle, version): ChunkId) {
         let latest = self.versions.entry(handle).or_default();
         *latest = version.max(*latest);
+    }
+
+    /// Records that the state includes the chunks with these digests. Returns how many of them it
+    /// had loaded before.
+    fn note_loaded(&mut self, digests: &[u64]) -> usize {
+        let known = digests.iter().rposition(|it| self.loaded.contains(it));
+        // The same file may return with more chunks, and other files may start with its first.
+        for digest in digests.first().into_iter().chain(digests.last()) {
+            self.loaded.retain(|it| it != digest);
+            self.loaded.push(*digest);
+        }
+        self.loaded
+            .drain(..self.loaded.len().saturating_sub(MOST_DIGESTS));
+        known.map_or(0, |last| last + 1)
     }
 }
 
@@ -125,6 +147,17 @@ impl<'a> Stored<'a> {
 
     fn ids(&self) -> impl Iterator<Item = ChunkId> {
         self.0.iter().map(|(header, _)| header.id)
+    }
+
+    /// Returns for each chunk a digest of it and of those before it.
+    fn digests(&self) -> Vec<u64> {
+        let mut digest = 0;
+        let extend = |(header, bytes): &(Header, &[u8])| {
+            let checksum = bytes.last_chunk::<4>();
+            digest = FixedState::default().hash_one((digest, header.id, bytes.len(), checksum));
+            digest
+        };
+        self.0.iter().map(extend).collect()
     }
 
     /// Returns the size of all chunks.
@@ -203,6 +236,8 @@ fn is_torn(tail: &[u8]) -> bool {
 
 /// Decodes a saved file or concatenated chunks, for a new handle or for merging into the handle
 /// with the document and the chunks `held`. Also returns the ancestry that the handle has then.
+///
+/// The result lacks the leading chunks that the handle has loaded before.
 pub(crate) fn load<T: Crdt + Shape + DeserializeOwned>(
     bytes: &[u8],
     held: Option<(ObjectId, Ancestry)>,
@@ -219,12 +254,16 @@ pub(crate) fn load<T: Crdt + Shape + DeserializeOwned>(
         }
     }
     let document = document.ok_or(DocumentError::MissingChunk)?;
-    let ancestry = chunks.extend(known.unwrap_or_else(|| Ancestry {
+    let mut ancestry = chunks.extend(known.unwrap_or_else(|| Ancestry {
         opened_from: chunks.latest(),
         ..Ancestry::default()
     }))?;
+    let new = &chunks.0[ancestry.note_loaded(&chunks.digests())..];
     // The first chunk is usually the large one.
-    let (first, rest) = chunks.0.split_at(1);
+    let Some((first, rest)) = new.split_at_checked(1) else {
+        let state = Causal::default();
+        return Ok((File { document, state }, ancestry));
+    };
     let mut state = join_all::<T>(first, budget)?;
     if !rest.is_empty() {
         state.join(&join_all(rest, budget)?);

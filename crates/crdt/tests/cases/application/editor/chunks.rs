@@ -209,3 +209,41 @@ fn unwritten_sector_is_tolerated_only_in_the_last_chunk() {
     tab.chunks[1][100] ^= 1;
     assert_eq!(intact_len(&tab.chunks[..2]), tab.chunks[0].len());
 }
+
+#[test]
+fn merge_of_a_grown_file_decodes_only_its_new_chunks() {
+    let allocations = [10, 1_000].map(|count| {
+        let notes = vec![json!({"title": "title", "body": "text ".repeat(40)}); count];
+        let mut writer = Tab::new(&json!({"notes": notes}));
+        let mut reader = Tab::open(writer.chunks.clone()).doc;
+        let mut allocations = 0;
+        for text in ["a", "b", "c"] {
+            assert!(!writer.write(text));
+            let file = writer.chunks.concat();
+            let merge = allocation_counter::measure(|| drop(reader.merge(&file).unwrap()));
+            allocations = merge.count_total;
+            assert_eq!(*reader, *writer.doc);
+            assert_eq!(reader.merge(&file).unwrap(), []);
+        }
+        allocations
+    });
+    assert!(allocations[1] < 2 * allocations[0], "{allocations:?}");
+}
+
+#[test]
+fn merge_notices_two_handles_that_wrote_different_chunks_under_one_id() {
+    let base = Tab::new(&json!({"title": "a"})).chunks;
+    let [one, other] = ["b", "c"].map(|text| {
+        let mut doc = Doc::open_with_random(&base.concat(), 7).unwrap();
+        let saved = doc.resume_saving(&base.concat()).unwrap();
+        let chunks = base.clone();
+        let mut tab = Tab { doc, saved, chunks };
+        assert!(!tab.write(text));
+        tab.chunks.concat()
+    });
+    let merged = Doc::open(&one).unwrap().merge(&other);
+    assert!(
+        matches!(merged, Err(DocumentError::ReplicaIdReused { .. })),
+        "{merged:?}"
+    );
+}
