@@ -66,6 +66,10 @@ use progress::{Progress, counts, covers};
 /// three integers for each pair of members. A clone shares its entries with the original; use it
 /// only as a snapshot to save and to make messages from.
 ///
+/// **Clocks.** Keep the wall clocks roughly right. Members accept any timestamp, because a refusal
+/// would stop all purging. After a write from a clock that is far ahead, concurrent writes are
+/// ordered as by a Lamport clock until that time comes.
+///
 /// **Not for** members that come and go, or that do not trust each other.
 #[doc(alias("garbage collection", "tombstones"))]
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -97,8 +97,11 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
     ///
     /// Replay all records in order, before any other call. Records that the replica already
     /// includes are skipped, so a crash between saving a snapshot and emptying the log does no
-    /// harm. Cut off a last record that was only partly written: no message was made from it. Sync
-    /// the log before you go on, because a process that has crashed may not have.
+    /// harm. Cut off a last record that was only partly written: no message was made from it. Then
+    /// fsync the log, because the process may have crashed before its own fsync.
+    ///
+    /// This method cannot detect that whole records are missing from the end of the log. The
+    /// replica then has an older state, and must [`recover`](Self::recover).
     ///
     /// # Errors
     /// Fails if the record is from another member or group, or if it needs the writes of a missing

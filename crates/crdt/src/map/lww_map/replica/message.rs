@@ -12,6 +12,9 @@ use crate::map::LwwMap;
 
 /// A message from one [`LwwReplica`] to another. The feature `serde` makes it serialisable.
 ///
+/// The header grows with the square of the number of members. In postcard it takes about 130 bytes
+/// for three members, and 1.2 KB for ten.
+///
 /// Decoding fails if a key or value has a field that this version of its type lacks. The recipient
 /// would otherwise acknowledge the write, and keep another value under its timestamp for good.
 /// Serde hides the unknown fields of flattened structs, and of untagged or internally tagged enums.
@@ -56,8 +59,12 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMessage<K, V> {
 impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
     /// Returns a message with everything that `peer` is not known to have.
     ///
-    /// Send one in each direction from time to time, even without new writes, because messages
-    /// also acknowledge entries. Each message makes the earlier ones redundant.
+    /// Send one in each direction from time to time, even without new writes, because messages also
+    /// acknowledge entries. Each message makes the earlier ones redundant.
+    ///
+    /// Each message repeats the unacknowledged entries, so the first one to an empty member holds
+    /// the whole map. On a slow link, make the next message only when the peer has replied to the
+    /// previous one, or after a timeout.
     ///
     /// # Errors
     /// Fails if `peer` is not a member.
