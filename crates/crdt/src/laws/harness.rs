@@ -344,9 +344,17 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// some size, such as sketches and top-k lists. If that size is near 512 or above, lower it for
     /// the test.
     ///
+    /// A large run prefers the operations that lengthen the state's `Debug` form, and reaches at
+    /// most about 200 elements. A third of the runs hold some of an operation's first three values
+    /// constant, which fills the entry of one key. The distinct values come from `Sample`, so an
+    /// `element % 4` in your operation defeats them, as does a short list for `check_script_with`.
+    /// Large runs make the test of a plain set about three times as long.
+    ///
     /// An operation that panics in a large run only ends that run, because its type may have a
-    /// capacity. The [`summary`](Self::summary) counts those runs. A panic cannot be caught under a
-    /// fuzzer, in WebAssembly or with `panic = "abort"`, so pass a number that the type can hold.
+    /// capacity. The [`summary`](Self::summary) counts those runs. If the merge panics at that
+    /// capacity, pass a number that the type can hold. Do the same under a fuzzer, in WebAssembly
+    /// or with `panic = "abort"`, where no panic can be caught. The harness leaves out the runs
+    /// under one key there.
     pub fn large_runs(mut self, operations: usize) -> Self {
         self.large_changes = operations.min(MAX_RUN_CHANGES);
         self

@@ -17,10 +17,14 @@ use super::{History, Script};
 pub struct LawViolation {
     /// The name of the violated law.
     pub law: &'static str,
-    /// The law as a formula, followed by one `label = value` line for each input and result,
-    /// and one line for each step of the script. Long lines are cut, and the place where the two
-    /// sides differ follows them. A [`Harness`](super::Harness) adds a regression
-    /// test.
+    /// The law as a formula, followed by one `label = value` line for each input and result, and
+    /// one line for each step of the script. Long lines are truncated, and followed by the place
+    /// where the two sides differ.
+    ///
+    /// A [`Harness`](super::Harness) adds a regression test. An operation that contains a lattice,
+    /// or a type with your own `Sample`, appears there in its `Debug` form. The history of a large
+    /// run is shortened within a budget, and the longer runs of `sequential` and `replicas` are not
+    /// shortened.
     pub states: String,
     /// The script that reproduces the violation, up to the failing step. `None` if the check ran no
     /// script.
