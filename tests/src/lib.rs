@@ -26,6 +26,7 @@ pages! {
     merge: "docs/library/merge.md",
     clusters: "docs/library/clusters.md",
     gossip: "docs/library/gossip.md",
+    operating: "docs/library/operating.md",
     runtime: "docs/library/runtime.md",
     schema: "docs/library/schema.md",
     stores: "docs/library/stores.md",
