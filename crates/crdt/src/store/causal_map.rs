@@ -329,7 +329,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
                 return Err(InvalidBytes::Empty("a cell"));
             }
         }
-        // Cells that repeat a long range would each be compared with a large context.
+        // Reject duplicate dots first. Otherwise many cells could repeat one long range, and the
+        // loop below would compare each of them with a large context.
         let live = self.entries().flat_map(|(_, cell)| cell.dot_ranges());
         CausalContext::of_disjoint(live).ok_or(InvalidBytes::DotTwice)?;
         for (key, cell) in self.entries.iter() {

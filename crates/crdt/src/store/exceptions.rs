@@ -139,7 +139,7 @@ impl<K: Ord + Clone> Exceptions<K> {
                 *step = Arc::clone(&after);
                 self.len -= usize::from(after.is_empty());
             }
-            // Two unchanged neighbours still differ.
+            // Adjacent steps can have become equal only if one of them has changed.
             if (has_changed || has_previous_changed)
                 && previous.map_or(step.is_empty(), |previous| previous == step)
             {

@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 use super::EventLog;
 use crate::causal::{CausalContext, Dot, DotRange};
 
-/// The reverse of an [`EventLog`], for the events that peers lack. Without it, each part of a reply
-/// would read the log entries of all further parts.
+/// An index from keys to the events that peers lack: the reverse of an [`EventLog`]. Without it,
+/// each part of an anti-entropy reply would read the log entries of all later parts.
 ///
 /// Only for the crate `replica`. Any release may remove it.
 #[doc(hidden)]
@@ -22,7 +22,7 @@ pub struct KeyIndex {
 }
 
 impl KeyIndex {
-    /// Returns the events that the index has. It does not shrink with the log.
+    /// Returns the indexed events. Truncating the log does not remove events from the index.
     pub const fn indexed(&self) -> &CausalContext {
         &self.indexed
     }

@@ -64,7 +64,7 @@ use crate::store::exceptions::Exceptions;
 pub struct Knowledge<K> {
     base: CausalContext,
     exceptions: Exceptions<K>,
-    /// Whether a run of joins suspends the invariants. It is `false` at any other time.
+    /// Whether the invariants are suspended for a batch of joins. See `defer_tidying`.
     is_untidy: bool,
 }
 
@@ -282,7 +282,8 @@ impl<K: Ord + Clone> Knowledge<K> {
         grew
     }
 
-    /// Suspends the invariants, or restores them. The context of each key is right meanwhile.
+    /// Suspends the invariants, or restores them. While they are suspended, the causal context of
+    /// each key is still correct.
     pub(crate) fn defer_tidying(&mut self, is_deferred: bool) {
         self.is_untidy = is_deferred;
         self.settle();

@@ -222,8 +222,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.map.entries.reallocate(key, copy);
     }
 
-    /// Begins or ends a run of joins that share one pass over the additional contexts of keys. The
-    /// replica must only join listings until the run ends.
+    /// Begins or ends a batch of joins. The additional causal contexts of keys are normalised once,
+    /// at the end of the batch. Until then, the caller must do nothing but join listings.
     ///
     /// Only for the crate `replica`. Any release may remove it.
     #[doc(hidden)]
@@ -321,8 +321,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let of_writer = |range: &DotRange| range.replica == writer;
         let left: CausalContext = self.knowledge().base().ranges().filter(of_writer).collect();
         let is_news = self.map.close(writer);
-        // The first replica to close the writer had all its surviving events. This replica's base may
-        // also have lost ones, from a transfer that began before the loss.
+        // Keep an existing record: the first replica to close the writer had all its surviving
+        // events. This replica's base context may also include lost events, from a state transfer
+        // that began before the loss.
         if is_news && !self.closed.contains(writer) {
             Arc::make_mut(&mut self.closed).record(writer, &left);
         }

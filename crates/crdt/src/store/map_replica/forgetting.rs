@@ -22,8 +22,9 @@ use super::{MapReplica, Written};
 use crate::causal::{CausalContext, Cell, Knows};
 use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 
-/// The keys that joins have lowered, each with the causal context that the sender declared for it.
-/// Without a context, the removal must be repeated in any case.
+/// The keys whose cell a join has left lower than one of its inputs, each with the causal context
+/// that the sender declared for it. For a key without a context, the removal must always be
+/// repeated.
 pub(super) type Lowered<K> = BTreeMap<K, Option<Arc<CausalContext>>>;
 
 /// How a join changes the rank of a cell.
@@ -52,7 +53,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.lowered.is_some()
     }
 
-    /// Removes everything that this replica has seen of `key`, with an event that leaves no tombstone.
+    /// Removes all writes of `key` that this replica has seen, with an event that leaves no
+    /// tombstone.
     ///
     /// Only for the crate `replica`. Any release may remove it.
     ///
@@ -71,7 +73,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// `sender`. Returns `None` if `listing` itself will do.
     ///
     /// The deltas of [`delta_apart_from`](Self::delta_apart_from) leave out the events that both
-    /// replicas have. Of those, only the live one matters here.
+    /// replicas have. This method adds such an event to the delta's context if it is live here.
     #[doc(hidden)]
     pub fn completed(
         &self,
@@ -93,9 +95,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         completed.ok().map(Listing::Key)
     }
 
-    /// Issues the events that the joins since the previous call have made necessary, and returns them.
-    /// They must be stored together with those joins. `sender` is as for [`completed`](Self::completed),
-    /// or empty.
+    /// Repeats the removals that the joins since the previous call require (rule 2 in the module
+    /// documentation), and returns the new events. The caller must persist them together with those
+    /// joins. `sender` is the sender's base context, as for [`completed`](Self::completed), or
+    /// empty.
     ///
     /// Takes time linear in the logged events that the sender lacked, if any cell was lowered.
     #[doc(hidden)]
@@ -118,7 +121,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             .collect()
     }
 
-    /// Drops the context of each key of which this replica may have an event that the sender lacked.
+    /// Clears the context in `lowered` of each key for which this replica may have an event that
+    /// the sender lacked, so that the key's removal is repeated.
     fn check_senders(&self, lowered: &mut Lowered<K>, sender: &CausalContext) {
         let ahead = self.knowledge().base().difference(sender);
         let mut unknown = CausalContext::default();
@@ -189,8 +193,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.lowered = Some(lowered);
     }
 
-    /// Visits the keys in `range` for which one side may know that the other's entry is obsolete, each
-    /// with the sender's cell.
+    /// Visits the keys in `range` for which one side may know that the other's entry is obsolete,
+    /// each with the sender's cell.
     fn visit_contested(&self, range: &IntervalListing<K, C>, mut visit: impl FnMut(&K, &C)) {
         let absent = C::default();
         for (key, mine) in self.map.within(range.interval()) {
@@ -210,7 +214,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         }
     }
 
-    /// Compares the result of a join with its inputs. A delta without news changes nothing by being stale.
+    /// Compares the result of a join with its inputs. A stale delta that brings no new event and
+    /// does not lower the local cell counts as `Descent::None`.
     fn descent(&self, key: &K, theirs: &C, known: &impl Knows, has_news: bool) -> Descent {
         let mine = self.map.get(key).cloned().unwrap_or_default();
         let mut joined = mine.clone();

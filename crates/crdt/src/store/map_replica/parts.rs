@@ -1,8 +1,10 @@
-//! Anti-entropy replies whose parts leave the peer no additional context for single keys.
+//! Splits an anti-entropy reply into parts, so that the peer need not store an additional causal
+//! context for each key.
 //!
-//! A key's delta needs the events that its cell has replaced. The whole local context has those, but
-//! also the events of later parts, which the peer could only store for that one key. The event log
-//! tells which of those belong to the key.
+//! A key's delta must declare the events that its cell has replaced. The whole local context
+//! includes those events, but also the events of later parts, which the peer would have to store as
+//! an additional context of that one key. The event log shows which events belong to the key, so
+//! the delta declares only those.
 
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -16,14 +18,15 @@ use crate::store::key_index::KeyIndex;
 use crate::store::knowledge::Knowledge;
 use crate::store::map_replica::MapReplica;
 
-/// A key with more events outside a reply gets the whole local context, which is shorter.
+/// The most events outside a reply that a key's delta lists. With more, the delta carries the whole
+/// local context, which is shorter.
 const MAX_OTHER_EVENTS: usize = 16;
 
-/// A replica that forgets repeats a value in each reply that names one of its key's events. A reply
-/// therefore names one later event for this many bytes of the value.
+/// Raises that limit for large values, to one event for this many bytes of the value. A replica
+/// that allows forgetting sends the value again in each reply that has an event of its key.
 const VALUE_BYTES_PER_EVENT: usize = 64;
 
-/// The events of the local base that a reply must account for, besides those that it names.
+/// The events of the local base context that a reply must account for, besides those that it lists.
 struct Traced<'a> {
     /// The events that `index` assigns to their keys.
     events: CausalContext,
@@ -32,17 +35,18 @@ struct Traced<'a> {
     index: &'a KeyIndex,
 }
 
-/// The traced events of one key that a reply would not name otherwise.
+/// The events in `Traced` that belong to one key, and that the reply would not list otherwise.
 #[derive(Default)]
 struct Others {
     dots: Vec<Dot>,
-    /// If the key has more events, its delta needs the whole local context.
+    /// Whether `dots` is complete. If not, the key's delta needs the whole local context.
     are_all: bool,
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
-    /// Computes a reply like [`delta_since`](Self::delta_since), for a peer to which the `queued`
-    /// events are on their way. [`Delta::complete`] disregards those.
+    /// Computes a reply like [`delta_since`](Self::delta_since), but leaves out the `queued`
+    /// events, which are already in flight to the peer. [`Delta::complete`] disregards those
+    /// events.
     ///
     /// If the cells need a causal context, a partial reply adds all events that the peer lacks to
     /// `index`. Keep that for the next part, and use it for no other map. Such a reply also covers
@@ -89,7 +93,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
                 let repeated = held.filter(|_| self.forgets());
                 it.others_of(key, &dots, repeated.map_or(0, |cell| weigh(key, cell)))
             });
-            // The key's later events join the peer's base now, or they would stay with this key.
+            // Cover the key's later events now, so that they enter the peer's base context.
+            // Otherwise the peer would keep them as an additional context of this key.
             let is_later = |dot: &Dot| missing.contains(*dot) && self.log.key(*dot) == Some(key);
             dots.extend(others.dots.iter().copied().filter(is_later));
             dots.sort_unstable();
@@ -102,7 +107,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
                 self.claim_beyond(known, &traced.common, own.chain(live))
             }));
         }
-        // The additional contexts mostly name the queued events.
+        // Skip the additional contexts while events are queued, because they mostly hold those
+        // events.
         let complete = named.is_all
             && (!queued.is_empty()
                 || self.list_exceptions(remote, budget, named.bytes, weigh, &mut listings));
@@ -145,9 +151,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 }
 
 impl Traced<'_> {
-    /// Returns the traced events of `key` besides the `named` ones. Each further reply that names one
-    /// would cost `repeated_bytes`. If there are too many, it returns some of them, or none if that
-    /// costs nothing.
+    /// Returns the traced events of `key` besides the `named` ones. `repeated_bytes` is the size of
+    /// the value that each later reply with such an event would send again. If the events exceed
+    /// the limit, the result has only some of them, or none if `repeated_bytes` is 0.
     fn others_of(&self, key: &impl Hash, named: &[Dot], repeated_bytes: usize) -> Others {
         let limit = (repeated_bytes / VALUE_BYTES_PER_EVENT).max(MAX_OTHER_EVENTS);
         let mut dots = Vec::new();
