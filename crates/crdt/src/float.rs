@@ -123,7 +123,7 @@ mod wire {
         }
     }
 
-    /// The one string that stands for a float.
+    /// Formats a float as its canonical string.
     struct Exact(f64);
 
     impl fmt::Display for Exact {

@@ -86,9 +86,10 @@ pub(crate) struct UndoState {
     pub(crate) has_skipped: bool,
     /// Whether the change is an undo or a redo, rather than a restore.
     pub(crate) reverts_step: bool,
-    /// Whether the change is an undo. A redo removes a record only as its step has done.
+    /// Whether the change is an undo, which keeps a record that other users have written to. A redo
+    /// removes the record again, as the original step did.
     pub(crate) spares_others: bool,
-    /// The undo is writing the fields of a record that it brings back.
+    /// Whether the undo is writing the fields of a record that it restores.
     pub(crate) restores_record: bool,
     /// The undo ends at this step even without an effect: another user has brought back what the
     /// step removed, or has written in a record that it created.

@@ -88,8 +88,9 @@ pub(crate) fn has_any(store: &impl DotStore, events: &CausalContext) -> bool {
     search.is_done()
 }
 
-/// Returns `true` if the contexts of a join share no event, and a store of `len` entries is worth
-/// that check. A large context would otherwise be read again for each small store under it.
+/// Returns `true` if the two contexts of a join share no event. Returns `false` without checking if
+/// `theirs` is large compared with a store of `len` entries, because the join would otherwise read
+/// that context again for each small nested store.
 pub(crate) fn are_disjoint(
     mine: &impl super::Knows,
     theirs: &impl super::Knows,

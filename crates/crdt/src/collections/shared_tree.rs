@@ -1,8 +1,8 @@
 //! A grow-only B-tree whose clones share their nodes.
 //!
-//! A change to a clone copies one path, and a comparison of the two skips all other nodes. Finding the
-//! delta of a change therefore takes O(log n). A [`SortedMap`](super::sorted_map::SortedMap) has only
-//! two levels, so its clone is linear in the number of chunks.
+//! A change to a clone copies one path, and a comparison of the two skips all other nodes. Finding
+//! the delta of a change therefore takes O(log n). A [`SortedMap`](super::sorted_map::SortedMap)
+//! has only two levels, so its clone is linear in the number of chunks.
 
 mod iter;
 #[cfg(test)]
@@ -20,7 +20,8 @@ use crate::collections::advance_to;
 use crate::collections::chunked::impl_by_entries;
 pub(crate) use iter::{Iter, Keys, Values};
 
-/// **Invariants.** Keys ascend strictly. A node has at most `MAX` items, and only the root can be empty.
+/// **Invariants.** Keys ascend strictly. A node has at most `MAX` items, and only the root can be
+/// empty.
 ///
 /// `MAX` is a parameter so that tests can build deep trees from few entries.
 #[derive(Clone)]
@@ -109,8 +110,9 @@ impl<K: Ord, V, const MAX: usize> SharedTree<K, V, MAX> {
         Iter::new(&self.root, start..end)
     }
 
-    /// Calls `visit` in key order with each entry and the value of its key in `other`, until it returns
-    /// `false`. May skip the entries that both trees share. Returns `false` if `visit` has.
+    /// Calls `visit` in key order with each entry and the value of its key in `other`. Stops and
+    /// returns `false` as soon as `visit` returns `false`. May skip the entries that both trees
+    /// share.
     pub(crate) fn all_beside(
         &self,
         other: &Self,
@@ -231,7 +233,8 @@ impl<K: Ord, V> Node<K, V> {
         }
     }
 
-    /// `other` must have all the other tree's entries with keys in this node's range.
+    /// Implements `SharedTree::all_beside` for this node. `other` must hold all entries of the
+    /// other tree whose keys are in this node's range.
     fn all_beside(&self, other: &Self, visit: &mut impl FnMut(&K, &V, Option<&V>) -> bool) -> bool {
         match self {
             Self::Leaf(entries) => {
@@ -250,8 +253,8 @@ impl<K: Ord, V> Node<K, V> {
         }
     }
 
-    /// Returns the lowest node that covers all keys of another tree's `child`, or `None` if this tree
-    /// shares the child. It is most likely to be the child `at` of this node.
+    /// Returns the lowest node that covers all keys of another tree's `child`, or `None` if this
+    /// tree shares that child. The search for a shared child tries the index `at` first.
     fn narrow(&self, child: &Child<K, V>, at: usize) -> Option<&Self> {
         let is_same = |own: &Child<K, V>| Arc::ptr_eq(&own.node, &child.node);
         let mut node = self;
@@ -348,7 +351,7 @@ fn insert_or_split<T>(
     Some(upper)
 }
 
-/// Puts each `max` items into a node.
+/// Groups the items into nodes of at most `max` items each.
 fn group<T, K: Clone, V>(
     items: Vec<T>,
     max: usize,

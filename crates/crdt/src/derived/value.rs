@@ -55,7 +55,8 @@ fn check_kept(stored: &Tree, kept: &Tree) -> Result<(), String> {
             zip(stored, kept).try_for_each(|(stored, kept)| check_kept(stored, kept))
         }
         (Tree::Map(stored), Tree::Map(kept)) => {
-            // A name matches once, or repeating it would compare one large value many times.
+            // Each field name matches only once. Otherwise an input that repeats a name would have
+            // one large value compared many times.
             let mut by_name: BTreeMap<_, _> = kept.iter().map(|it| (it.0.as_text(), it)).collect();
             // Other keys can gain fields themselves, so they are matched in their order.
             let mut others = kept.iter().filter(|it| !it.0.is_text());

@@ -181,7 +181,8 @@ impl<K: Ord, L: PartialOrd> PartialOrd for MapOf<K, L> {
         if self.len() > other.len() {
             return other.partial_cmp(self).map(Ordering::reverse);
         }
-        // `other` has at least as many keys, so it has a further one if it lacks one of these.
+        // `other` has at least as many keys. If it lacks a key of this map, it also has a key that
+        // this map lacks, so the maps are incomparable.
         let mut order = self.len().cmp(&other.len());
         for (key, mine) in self {
             order = product_order(order, mine.partial_cmp(other.get(key)?)?)?;
@@ -268,7 +269,8 @@ mod wire {
                 let error = InvalidBytes::Empty("an entry of a map");
                 return Err(serde::de::Error::custom(error));
             }
-            // A join would copy each value once for every map around it.
+            // Build the tree directly. Joining the entries would copy each value once for every
+            // enclosing map.
             Ok(Self {
                 entries: SharedTree::from_ascending(entries),
             })

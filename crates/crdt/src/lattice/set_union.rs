@@ -21,8 +21,9 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 ///
 /// **Invariants.** None: every set is a valid state.
 ///
-/// **Cost.** An insert takes O(log n), and so does a join for each new element. A clone takes constant
-/// time. `join`, `difference` and `<=` skip what two clones still share. The set stores no metadata.
+/// **Cost.** An insert takes O(log n), and so does a join for each new element. A clone takes
+/// constant time. `join`, `difference` and `<=` skip what two clones still share. The set stores no
+/// metadata.
 ///
 /// ```
 /// use crdt::lattice::SetUnion;

@@ -5,7 +5,8 @@ use super::run::Checked;
 /// Whether a program survives a panic within [`catching`]. A fuzzer aborts on the first.
 pub(super) const CAN_CATCH: bool = cfg!(all(panic = "unwind", any(unix, windows), not(fuzzing)));
 
-/// A program that unwinds on these systems has `std`, whatever the features of this crate.
+/// Runs `check`, and turns a panic into a violation. A program that unwinds on Unix or Windows
+/// links `std`, whatever the features of this crate.
 #[cfg(all(panic = "unwind", any(unix, windows)))]
 pub(super) fn catching(check: &mut dyn FnMut() -> Checked) -> Checked {
     extern crate std;

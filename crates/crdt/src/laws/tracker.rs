@@ -236,8 +236,9 @@ impl Tracker {
     }
 }
 
-/// Spreads a clock's readings over the range of a hybrid clock in 2026, in the same order. The gaps
-/// vanish in an `f64`, vanish in a `u32`, and wrap a `u32` around.
+/// Maps a small clock reading to a hybrid timestamp of 2026, preserving the order. Consecutive
+/// results differ by one of three gaps: the first is lost in an `f64`, the second is lost in a
+/// `u32`, and the third makes a `u32` wrap around.
 pub(super) fn realistic(Timestamp(time): Timestamp) -> Timestamp {
     const FIRST: u64 = 0x0c00_0000_7070_7070;
     const GAPS: [u64; 3] = [1, 1 << 32, 0xb000_0000];

@@ -270,7 +270,8 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         let past = |write: &LwwWrite<V>, mine, theirs: Option<Timestamp>| {
             mine < theirs && Some(write.timestamp) <= theirs
         };
-        // A purge that only this map has made would drop even the entries that `other` shares.
+        // Skip shared chunks only if `other` has purged at least as far. Otherwise this map's purge
+        // would drop entries of `other`, even those that both maps share.
         let pairs = (self.entries).beside(&other.entries, self.purged_up_to <= other.purged_up_to);
         pairs.filter_map(move |(key, mine, held)| {
             let counts = |held: &&LwwWrite<V>| !past(held, other.purged_up_to, self.purged_up_to);

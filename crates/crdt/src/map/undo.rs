@@ -226,8 +226,9 @@ impl<T: Undo> Edit<'_, Optional<T>> {
     /// Reverts a step that created `generation` with `creator_count` markers, and wrote `content`.
     /// Returns `false` if the generation stays, or was gone already.
     ///
-    /// `restored` has the step's events if it was a restore. Users who have each restored a value
-    /// share its characters and items, so a deletion would empty it for the others too.
+    /// If the step was a restore, `restored` holds its events. Users who have each restored the
+    /// same value share its characters and items, so deleting those would empty the value for the
+    /// other users too.
     fn revert_creation(
         &mut self,
         generation: u64,

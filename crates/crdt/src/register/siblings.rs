@@ -146,8 +146,8 @@ impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
         value: V,
         limit: usize,
     ) -> Result<Causal<Siblings<V>>, PutError> {
-        // The put replaces all that its client has read, so it needs only the dots of what is
-        // missing.
+        // The client may have read values that have not arrived here. The put replaces those
+        // values, so it needs only their dots.
         let missing = seen.context().difference(self.state().context());
         let removal = Causal::removal_of(missing);
         let seen_here = match self.check_identity(&removal) {

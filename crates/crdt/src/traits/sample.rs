@@ -25,8 +25,9 @@ pub(crate) enum Spread {
     Mixed,
     /// The whole range of each type, as for hashes.
     Whole,
-    /// Numbers below 1,000, except that some values of each operation are constant. Bit `n` of the
-    /// mask stands for its value `n`. That puts all operations under one key.
+    /// Numbers below 1,000, except that some values of each operation are constant, which puts all
+    /// operations under one key. Bit `n` of the mask is set if the operation's value `n` is
+    /// constant.
     OneKey(u8),
 }
 

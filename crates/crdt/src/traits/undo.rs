@@ -186,8 +186,9 @@ pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext)
 
 /// Returns the inverse of what a step wrote in the record `id`, for [`may_remove`].
 ///
-/// Another user may have restored the same record. The second inverse finds the step's writes
-/// gone, and therefore reverts that user's equal ones.
+/// If the step did not create the record, the inverse runs twice, because another user may have
+/// restored the same record. The second pass finds the step's writes gone, and therefore reverts
+/// that user's equal writes.
 pub(crate) fn inverse_of_content<T: Undo>(
     id: Dot,
     new: Option<&T>,
@@ -197,11 +198,13 @@ pub(crate) fn inverse_of_content<T: Undo>(
     (0..passes).map(|_| inverse_of([None, new], dots)).collect()
 }
 
-/// Returns whether the undo of a record's creation removes that record, which now reads as `now`.
-/// The step has `left` these events in it, and `content` gives the inverse of what it wrote.
+/// Returns whether undoing a record's creation removes the record. `now` is the record's current
+/// content, `left` holds the events that the step left in it, and `content` returns the inverse of
+/// the step's writes.
 ///
-/// Others' later content goes with the record only in the redo of its removal. That, and the loss of
-/// this user's other edits, requires that the creation `is_own` and that no step was skipped.
+/// If this user created the record (`is_own`) and no step was skipped, the record is removed
+/// together with this user's other edits. A redo then also removes other users' later edits. In all
+/// other cases, the record is removed only if reverting the step's writes leaves nothing visible.
 pub(crate) fn may_remove<T: Undo>(
     now: &T,
     left: &CausalContext,

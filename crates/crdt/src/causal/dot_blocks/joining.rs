@@ -21,8 +21,9 @@ impl<V> Block<V> {
     }
 }
 
-/// Returns the spans of `replica` in `known`, or one of all counters if they outnumber the `dots`
-/// of a table. The removal of many records then does not visit all its spans for each record.
+/// Returns the spans of `replica` in `known`. If there are more spans than the table has `dots`,
+/// returns one span of all counters instead. A delta that removes many records then does not have
+/// all its spans visited for each record.
 fn spans_to_visit(
     known: &impl Knows,
     replica: ReplicaId,

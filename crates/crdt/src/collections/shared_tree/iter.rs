@@ -33,7 +33,7 @@ impl<'a, K, V> Iter<'a, K, V> {
     }
 }
 
-/// Defines `min` and `max` for an iterator whose items ascend, so that they take no pass.
+/// Defines `min` and `max` for an iterator whose items ascend, so that they read only one item.
 macro_rules! ends {
     () => {
         fn min(mut self) -> Option<Self::Item> {
@@ -46,7 +46,8 @@ macro_rules! ends {
     };
 }
 
-/// Declares an iterator over one part of each entry. `Iterator::map` would need a pass for `last`.
+/// Declares an iterator over the keys or the values. With `Iterator::map`, `last` would visit every
+/// entry.
 macro_rules! part {
     ($(#[$doc:meta])* $vis:vis $name:ident, $item:ident, $field:tt $(, $ends:ident)?) => {
         $(#[$doc])*

@@ -33,7 +33,7 @@ const ROUND_TRIP: &str = "a state survives a round trip";
 
 pub(super) const SEQUENTIAL: &str = "an operation acts as in the sequential model";
 
-/// Stands for a law where an operation has panicked in a large run.
+/// The law that is reported when an operation panics in a large run.
 const OUT_OF_RANGE: &str = "an operation accepts large states";
 
 /// How large the inputs of a run are.
@@ -52,7 +52,8 @@ impl Scale {
         matches!(self, Self::Large | Self::LargeUnderOneKey)
     }
 
-    /// Returns `Ok` also for a failure that only shows a bound of the type or of its test.
+    /// Turns a violation into `Ok` if, at this scale, it shows only that the type or its test has a
+    /// capacity limit.
     pub(super) fn excuse(self, result: Checked) -> Checked {
         let excused: &[&str] = match self {
             Self::Ordinary => &[],

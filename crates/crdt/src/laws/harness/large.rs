@@ -28,7 +28,8 @@ const SPREADS: [Spread; 4] = [
     Spread::Whole,
 ];
 
-/// Most operations name their key first.
+/// The value distributions for runs under one key. Most hold the first value constant, because
+/// operations usually name their key first.
 const ONE_KEY_SPREADS: [Spread; 5] = [
     Spread::OneKey(0b1),
     Spread::OneKey(0b1),
@@ -136,8 +137,8 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             is_longer = format!("{state:?}").len() > before;
             Ok(())
         });
-        // An operation that breaks a law is taken, so that the run reports it. A panic would end
-        // the run.
+        // Select an operation that breaks a law too, so that the run reports it. Skip one that
+        // panics, because the panic would end the run.
         is_longer || result.is_err_and(|violation| violation.law != PANIC)
     }
 }

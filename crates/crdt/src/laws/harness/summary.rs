@@ -63,10 +63,10 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The kind of an operation that is no variant or struct.
+/// The kind of an operation that is neither an enum variant nor a struct.
 const UNNAMED: &str = "_";
 
-/// The name of an operation, and that of the operation after its key.
+/// The name of an operation, and the name of the inner operation that follows its key, if any.
 type Kind = (String, Option<String>);
 
 /// A summary in the making.

@@ -58,7 +58,7 @@ pub fn side_by_side(values: &[(&str, &dyn Debug)]) -> String {
     lines.collect()
 }
 
-/// Returns `line` after a line break, and with further ones if it is too long.
+/// Returns a line break followed by `line`, wrapped at `MAX_CHARS` and truncated after `MAX_LINES`.
 fn wrapped(line: &str) -> String {
     let letters = Vec::from_iter(line.chars());
     let mut parts = letters.chunks(MAX_CHARS).map(String::from_iter);

@@ -107,7 +107,8 @@ where
     ///
     /// If `other` has [purged](Self::purged_up_to) the removal of a key that had a value here, the
     /// result has a tombstone for that key just above the purge. That tombstone wins over no write
-    /// that the purge allows. To forward the news, use [`Difference::join_news`], which adds none.
+    /// that the purge allows. To forward the changes to another replica, use
+    /// [`Difference::join_news`], which adds no such tombstones.
     #[must_use = "the news are what is worth storing"]
     pub fn join_news(&mut self, other: &Self) -> Self {
         let mut news = other.difference(self);

@@ -59,12 +59,12 @@ use progress::{Progress, counts, covers};
 /// must call [`recover`](Self::recover).
 ///
 /// **Cost.** A write takes O(log n), and so does each entry of a message or a purge. The index that
-/// allows this copies the keys of recent writes, of tombstones and of their neighbours. A message that
-/// later ones have overtaken, or one for a member that recovers, can take a pass over the map. Until
-/// [`take_changes`](Self::take_changes) is called, a replica keeps a copy of its changed entries,
-/// up to half of the map. A message holds the entries that its recipient has not acknowledged, and
-/// three integers for each pair of members. A clone shares its entries with the original; use it
-/// only as a snapshot to save and to make messages from.
+/// allows this copies the keys of recent writes, of tombstones and of their neighbours. A message
+/// that later ones have overtaken, or one for a member that recovers, can take a pass over the map.
+/// Until [`take_changes`](Self::take_changes) is called, a replica keeps a copy of its changed
+/// entries, up to half of the map. A message holds the entries that its recipient has not
+/// acknowledged, and three integers for each pair of members. A clone shares its entries with the
+/// original; use it only as a snapshot to save and to make messages from.
 ///
 /// **Clocks.** Keep the wall clocks roughly right. Members accept any timestamp, because a refusal
 /// would stop all purging. After a write from a clock that is far ahead, concurrent writes are
@@ -167,8 +167,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         self.members().filter(is_behind).collect()
     }
 
-    /// Returns the members from which this replica needs news, to finish its recovery or else to
-    /// purge all its tombstones.
+    /// Returns the members from which this replica needs a newer message, to finish its recovery or
+    /// else to purge all its tombstones.
     pub fn waiting_for(&self) -> Vec<u16> {
         let progress = &self.progress;
         let members_that_fail = |test: &dyn Fn(u16) -> bool| -> Vec<u16> {

@@ -1,7 +1,7 @@
 //! Finds the versions that replace a clock, without comparing it with each of them.
 //!
-//! A version replaces a clock only if it has reached every counter of that clock. A version that has
-//! reached the writer's own counter has seen the write, so that counter leaves few candidates.
+//! A version replaces a clock only if it has reached every counter of that clock. A version that
+//! has reached the writer's own counter has seen the write, so that counter leaves few candidates.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -37,7 +37,8 @@ impl<'a, V> Index<'a, V> {
         if self.versions.len() <= FEW {
             return self.versions.iter().any(|it| *clock < it.clock);
         }
-        // Unlike a comparison of the two clocks, this does not read all of a long one.
+        // Look up only the counters of `clock`. Comparing with `<` would read all of `other`, which
+        // may be long.
         let is_greater = |other: &VersionVector| {
             (clock.iter()).all(|(id, counter)| counter <= other.counter(id)) && other != clock
         };
@@ -48,7 +49,8 @@ impl<'a, V> Index<'a, V> {
         candidates.iter().any(|(.., other)| is_greater(other))
     }
 
-    /// Returns the places of the clocks that have reached the rarest counter of `clock`.
+    /// Returns the range of `counters` with the clocks that may be greater than `clock`. It uses
+    /// the counter of `clock` that the fewest clocks have reached.
     pub(super) fn candidates(&self, clock: &VersionVector) -> Range<usize> {
         let reaching = |(id, counter)| {
             let start = self

@@ -28,7 +28,7 @@ pub struct LwwChanges<K: Ord + Clone, V: Ord + Clone> {
     diverged: BTreeSet<u16>,
 }
 
-/// What has changed since the latest record, or since the replica was created or decoded.
+/// The changes since the latest record, or since the replica was created or decoded.
 #[derive(Clone)]
 pub(super) struct Unsaved<K: Ord + Clone, V: Ord + Clone> {
     /// `None` if the next record has the whole map.
@@ -36,8 +36,8 @@ pub(super) struct Unsaved<K: Ord + Clone, V: Ord + Clone> {
     saved: Commitments,
 }
 
-/// What a replica must not forget, besides its entries. It may forget a purge or another member's
-/// row, so those only travel with other changes.
+/// The state that a replica must persist, besides its entries. Losing a purge or another member's
+/// progress is harmless, so those are saved only together with other changes.
 #[derive(Clone, PartialEq)]
 struct Commitments {
     view: OwnerView,
@@ -121,7 +121,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         if !follows {
             return Err(LwwReplicaError::GapInLog);
         }
-        // Such a record can be older or newer than a snapshot, so it must undo no precaution.
+        // A record with the same view and progress can be older or newer than the snapshot, so it
+        // must not clear the set of diverged peers.
         let may_be_older = is_same_view && logged.own == *own;
 
         self.map.join(&changes.entries);
@@ -174,7 +175,7 @@ impl<K: Ord + Clone, V: Ord + Clone> Unsaved<K, V> {
     }
 }
 
-/// Replicas are equal whatever they have saved.
+/// Unsaved changes do not affect the equality of replicas.
 impl<K: Ord + Clone, V: Ord + Clone> PartialEq for Unsaved<K, V> {
     fn eq(&self, _: &Self) -> bool {
         true

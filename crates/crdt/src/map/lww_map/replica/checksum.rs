@@ -18,7 +18,8 @@ const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 #[derive(Clone)]
 pub(super) struct Checksum<K> {
     sum: u64,
-    /// The values that are next to a tombstone. In the map, many tombstones can lie between two values.
+    /// The values that are next to a tombstone. In the map, many tombstones can lie between two
+    /// values.
     borders: SortedMap<K, Timestamp>,
 }
 
@@ -82,7 +83,8 @@ impl<K: Ord + Clone> Checksum<K> {
         self.review([own.or(before), after, higher.next()]);
     }
 
-    /// Lists the middle one of three adjacent entries among the borders, or removes it.
+    /// Adds the middle one of three adjacent entries to `borders` if it is a value next to a
+    /// tombstone, and otherwise removes it from there.
     fn review<V>(&mut self, [before, entry, after]: [Entry<'_, K, V>; 3]) {
         let Some((key, write)) = entry.filter(|_| !is_tombstone(entry)) else {
             return;
@@ -102,7 +104,8 @@ fn is_tombstone<K, V>(entry: Entry<'_, K, V>) -> bool {
     entry.is_some_and(|(_, write)| write.value.is_none())
 }
 
-/// Returns the timestamp of the `adjacent` entry, or that of the next `border` if it is a tombstone.
+/// Returns the timestamp of the `adjacent` entry. If that entry is a tombstone, returns the
+/// timestamp of the nearest value beyond it, which `border` supplies.
 fn nearest_value<'a, K: 'a, V>(
     adjacent: Entry<'_, K, V>,
     border: impl FnOnce() -> Option<(&'a K, &'a Timestamp)>,

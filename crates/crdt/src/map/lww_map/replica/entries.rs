@@ -25,7 +25,7 @@ pub(super) struct Entries<K: Ord + Clone, V: Ord + Clone> {
     checksum: Checksum<K>,
 }
 
-/// What a join has replaced.
+/// The state that a join has replaced, which `restore` needs to revert the join.
 pub(super) struct Replaced<K, V> {
     /// The keys whose entries have changed, each with its previous entry.
     pub(super) entries: Vec<(K, Option<LwwWrite<V>>)>,

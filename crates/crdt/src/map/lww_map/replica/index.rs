@@ -11,8 +11,8 @@ use crate::collections::sorted_map::SortedMap;
 use crate::map::LwwMap;
 use crate::register::lww_order::LwwWrite;
 
-/// The index may keep acknowledged values while it has at most one for this many entries of the map.
-/// They save a delayed message the pass over the map.
+/// The index keeps acknowledged values while it holds at most one value for this many entries of
+/// the map. With those values, a delayed message needs no scan of the map.
 const ENTRIES_PER_VALUE: usize = 16;
 
 #[derive(Clone)]
@@ -48,8 +48,8 @@ impl<K: Ord + Clone> Index<K> {
         }
     }
 
-    /// Iterates over the keys and timestamps of the entries of `map` that `row` does not cover. A row
-    /// below the floor takes a pass over the map.
+    /// Iterates over the keys and timestamps of the entries of `map` that `row` does not cover. If
+    /// `row` is below `floor`, this scans the whole map.
     pub(super) fn beyond<'a, V: Ord + Clone>(
         &'a self,
         map: &'a LwwMap<K, V>,
@@ -99,7 +99,8 @@ impl<K: Ord + Clone> Index<K> {
         }
     }
 
-    /// Raises the floor, unless the index is small for a map with `entry_count` entries.
+    /// Raises `floor` and drops the values below it, unless the index is small for a map with
+    /// `entry_count` entries.
     pub(super) fn trim(&mut self, entry_count: usize, floor: impl FnOnce() -> Floor) {
         if self.values.0.len() <= entry_count / ENTRIES_PER_VALUE {
             return;

@@ -1,4 +1,4 @@
-//! Decodes a value that must be passed on whole.
+//! Decodes a value, and fails if decoding would drop one of its fields.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
