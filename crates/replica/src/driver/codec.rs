@@ -4,8 +4,8 @@
 //! from bytes. [`Postcard`] and [`Json`] work for all protocol messages. To use another format,
 //! implement `Codec` for the types that you send.
 //!
-//! [`CodedNode`] wraps a [`Node`](crate::protocol::Node) so that it sends and receives bytes in the chosen
-//! format.
+//! [`CodedNode`] wraps a [`Node`](crate::protocol::Node) so that it sends and receives bytes in the
+//! chosen format.
 
 mod node;
 

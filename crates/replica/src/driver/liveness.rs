@@ -5,9 +5,10 @@
 //! wait.
 //!
 //! A driver reports every message that it receives to the detector. When the detector changes its
-//! verdict on a peer, the driver calls [`handle_suspected`](crate::protocol::Node::handle_suspected) on the
-//! [`Node`](crate::protocol::Node). The node then routes around the suspected peer but fails no requests. The
-//! driver reports definite information, such as a closed connection, immediately with
+//! verdict on a peer, the driver calls
+//! [`handle_suspected`](crate::protocol::Node::handle_suspected) on the
+//! [`Node`](crate::protocol::Node). The node then routes around the suspected peer but fails no
+//! requests. The driver reports definite information, such as a closed connection, immediately with
 //! [`handle_reachable`](crate::protocol::Node::handle_reachable).
 //!
 //! `replicad` feeds all traffic on its peer connections to a [`PhiAccrual`] detector. The

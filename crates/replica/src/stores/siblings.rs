@@ -122,9 +122,10 @@ struct State {
     incoming: Queue,
     /// Encoded when they were written, so that what cannot be sent is not written.
     outgoing: Queue,
-    /// A version for a peer that has sent an outdated one, and may have lost its data.
+    /// An encoded newer version, for a peer that has sent an outdated one and may have lost its
+    /// data.
     correction: Option<Vec<u8>>,
-    /// The most writes that a peer has credited to this node.
+    /// The highest counter for this node in any update that was rejected with `OwnFuture`.
     claimed: u64,
     conflicts: u64,
 }
@@ -186,8 +187,8 @@ impl<C: Codec<Update>> Node<C> {
     ///
     /// A restarted node that is not restored counts its writes from 1 again, and the other nodes
     /// discard those writes as outdated. If their reply counts more writes than the node has made,
-    /// it fails with [`UpdateError::OwnFuture`], and so does each [`put`](Self::put) until the node
-    /// is restored.
+    /// the node rejects the reply with [`UpdateError::OwnFuture`]. Each [`put`](Self::put) then
+    /// fails with that error until the node is restored.
     ///
     /// `messages` MUST contain every update that this node has sent, or a later update that
     /// replaced it. So persist each update before you send it. If the saved messages are lost, wait

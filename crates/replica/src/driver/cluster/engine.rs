@@ -143,7 +143,7 @@ impl<P: Policy> Engine<P> {
         self.machines().flat_map(Machine::shards)
     }
 
-    /// Returns the shard of a node for a partition, if the node has ever had a seat in it.
+    /// Returns the shard of a node for a partition, if the node has ever been a replica of it.
     pub(super) fn shard(&self, node: NodeId, partition: PartitionId) -> Option<&Shard<P>> {
         self.machine(node).shard(partition)
     }

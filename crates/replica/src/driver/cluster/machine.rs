@@ -14,7 +14,8 @@ use replica_proto::protocol::StandIn;
 pub(super) struct Machine<P: Policy> {
     pub(super) id: NodeId,
     pub(super) config: Config,
-    /// By partition ID, a shard for each partition in which the node has ever had a seat.
+    /// A shard for each partition of which the node has ever been a replica, indexed by partition
+    /// ID.
     shards: Box<[OnceLock<Box<Shard<P>>>]>,
     /// The partitions that have a shard.
     partitions: Mutex<BTreeSet<PartitionId>>,
@@ -50,8 +51,8 @@ impl<P: Policy> Machine<P> {
         partitions.iter().filter_map(|id| self.shard(*id)).collect()
     }
 
-    /// Returns the shard of `partition`, and creates it vacant if there is none. The caller must
-    /// have locked the topology.
+    /// Returns the shard of `partition`. If there is none, creates one without a state machine. The
+    /// caller must have locked the topology.
     pub(super) fn ensure_shard(&self, partition: PartitionId) -> &Shard<P> {
         if let Some(shard) = self.shard(partition) {
             return shard;

@@ -13,7 +13,8 @@ use replica_proto::protocol::Partition;
 
 impl<P: Policy> Engine<P> {
     /// Calls `see` with the partition of `shard` and the number of replicas that `level` needs, if
-    /// that many have the same state of `key`. Returns `None` if the read needs a request.
+    /// that many replicas have the same state of `key`. Returns `None` if the read must run as an
+    /// ordinary request.
     pub(super) fn see_agreed<T>(
         &self,
         shard: &Shard<P>,

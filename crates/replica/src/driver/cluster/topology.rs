@@ -102,8 +102,8 @@ impl<P: Policy> Engine<P> {
         Ok(())
     }
 
-    /// Gives each failed shard of a node the state machine that it has kept, or else an empty one
-    /// if the node has a seat there.
+    /// Restarts the shards of a node. A stopped shard resumes with its state machine. A shard that
+    /// has lost its data starts to recover, if the node is still a replica of its partition.
     fn restart(&self, machine: &Machine<P>) {
         for shard in machine.shards() {
             let mut state = shard.enter();
@@ -194,7 +194,8 @@ impl<P: Policy> Engine<P> {
     fn announce(&self, topology: &mut Topology) {
         let now = self.now();
         let now_ms = now.elapsed_ms;
-        // A node that copies may have a source again, so it checks at the next tick.
+        // A node that is copying data may now be able to reach a source, so let it retry at the
+        // next tick.
         let rate = self.layout().copy_bytes_per_second();
         for pace in topology.paces.values_mut() {
             pace.follow(false, rate, now);

@@ -137,7 +137,7 @@ impl<C: Clone> Waiting<C> {
         });
     }
 
-    /// Hands a reply to a waiting caller, unless that already has one.
+    /// Hands a reply to a waiting caller, unless that caller already has a reply.
     pub(super) fn answer_if_asked(&self, request: RequestId, answer: Answer<C>) {
         let mut entries = lock(&self.entries);
         if let Some(Entry::Asked(slot)) = entries.get(&request) {

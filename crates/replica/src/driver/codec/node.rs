@@ -14,8 +14,8 @@ use replica_proto::protocol::{MessageOf, Node, NodeOutput, Now};
 /// and reachability hints to the inner node through [`node_mut`](Self::node_mut). Collect all
 /// output with [`take_ready`](Self::take_ready).
 ///
-/// The driver must follow the rules documented on [`Partition`](crate::protocol::Partition). All nodes of a
-/// cluster must use the same codec.
+/// The driver must follow the rules documented on [`Partition`](crate::protocol::Partition). All
+/// nodes of a cluster must use the same codec.
 ///
 /// ```
 /// use replica::driver::codec::{CodedNode, CodedOutput, Json};

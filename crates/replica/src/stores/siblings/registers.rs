@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 #[derive(Default)]
 pub(super) struct Registers {
-    /// Never iterated, so its random order does not show.
+    /// The register of each key. The map is never iterated, so its random order affects no result.
     by_key: HashMap<Arc<str>, MvRegister<Bytes>>,
     keys: BTreeSet<Arc<str>>,
 }
