@@ -73,7 +73,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return !this.closed && this.#slot.call("canRedo");
   }
 
-  /** Measures the whole document. The server limits its content and its history separately. */
+  /** Measures the sizes that the server limits. Call it on demand: it encodes the document. */
   sizes(): { contentBytes: number; historyBytes: number } {
     return this.#readable.call("sizes");
   }

@@ -1,4 +1,21 @@
-/** The kind of a failure. The README lists the causes. */
+/**
+ * The kind of a failure.
+ *
+ * - `unavailable`: No node replies, or the page's origin is not allowed. The client keeps trying.
+ * - `denied`: The token gives no access. The client asks for another after a pause, or on
+ *   `reconnect`.
+ * - `readOnly`: The token allows only reading, or edits are withheld.
+ * - `deleted`: Server code has deleted the document.
+ * - `wrongType`: The server has another type under this name.
+ * - `tooLarge`, `tooManyDocuments`, `overLimit`: The limit that the message names was exceeded. The
+ *   edits stay on the device.
+ * - `incompatible`: The server has another version of the type, or the module does not compile.
+ * - `invalidArgument`: An argument is invalid, or the client's module lacks the type.
+ * - `storage`: IndexedDB is missing, closed or full. Editing and sync continue.
+ * - `unconfirmed`: `erase` would lose edits.
+ * - `localCopy`: The saved copy is corrupt, has another type, or is from a newer program.
+ * - `closed`: The document or client is closed.
+ */
 export type ErrorCode =
   | "unavailable"
   | "denied"

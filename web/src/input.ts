@@ -15,6 +15,10 @@ let focused: Binding | undefined;
  * ends the binding. The caret keeps its place while others type. Each word is one undo step, and
  * Ctrl+Z in the field reverts only the edits of this text. Resetting the form or setting the
  * field's `value` does not change the document. Binding a field again ends its earlier binding.
+ *
+ * The edits of others appear after an IME composition ends. If React replaces the field, the
+ * composition ends unconverted. The types `email` and `number` have no selection, so they throw
+ * `invalidArgument`; use `type="text"` with `inputmode`.
  */
 export function bindInput(field: Field, document: SharedDocument, pointer: string): () => void {
   const hasSelection = field.selectionStart !== null;

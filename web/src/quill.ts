@@ -13,6 +13,10 @@ import type { DeltaOp, RichTextEdits } from "./types.js";
  * the document is read-only. The document's changes reach the editor with the source `"remote"`.
  * A video appears only if the editor's `formats` or `registry` list it.
  * Bind before you add an `editor-change` listener that edits.
+ *
+ * Quill's `history` and its options `userOnly` and `delay` act on the document's undo steps. Edits
+ * through Quill's API are shared too. Formats and embeds that the editor does not know stay in the
+ * document.
  */
 export function bindQuill(
   quill: Quill,

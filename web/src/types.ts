@@ -102,7 +102,10 @@ export const RichText = documentType<{ ops: DeltaOp[] }, RichTextEdits>("RichTex
  */
 export const recordJson = <Value = JsonObject>() => documentType<Value, RecordEdits>("RecordJson");
 
-/** Rust's `crdt::Tree<RecordJson>`: objects of the type `Value` that can move between parents. */
+/**
+ * Rust's `crdt::Tree<RecordJson>`: objects of the type `Value` that can move between parents. Its
+ * template is an array of `{ value, children }`.
+ */
 export const tree = <Value = JsonObject>() => documentType<TreeValue<Value>, TreeEdits>("Tree");
 
 /** Marks a string as editable text, in a value or template for `recordJson` or `tree`. */

@@ -32,6 +32,11 @@ use super::{Error, SharedDocument, Token, lock, slot, storage};
 /// pending edits of documents that the program no longer has open, including edits that an earlier
 /// run of the program saved in the client's directory.
 ///
+/// The limit of the random pause between attempts doubles from 1 to 16 seconds. The client leaves a
+/// node that is silent for about 3 seconds after a request, and waits twice as long for the next
+/// one. An unfinished transfer adds a second for each 32 KB, up to three heartbeat intervals in
+/// all. An interrupted transfer starts again from its beginning.
+///
 /// The handle is cheap to clone. The client runs until [`close`](Self::close), or until its last
 /// handle and document are dropped. Call `close` before the program ends, so that the last edits
 /// are saved.
@@ -90,8 +95,9 @@ impl Client {
     }
 
     /// Returns the names of the documents of which this device has a copy, whether or not they are
-    /// open. A copy from version 0.1.2 is listed only once it has been opened or has unconfirmed
-    /// edits. A document that was neither synced nor edited has no copy.
+    /// open. A copy from version 0.1.2 is listed, and uploaded after a restore of the cluster, only
+    /// once it has been opened or has unconfirmed edits. A document that was neither synced nor
+    /// edited has no copy.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.

@@ -324,6 +324,11 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// cannot be told apart, so include the field that names them. Distinct numbers that only
     /// change places are moves.
     ///
+    /// Without an ID, an edited record that takes the place of another counts as an edit of that
+    /// one, and gets the fields that `P` leaves out. A clone has only the fields of `P`. In JSON, a
+    /// struct that exists only through `#[serde(default)]` is first written whole, so create it in
+    /// a template.
+    ///
     /// In JSON, a new string is a text if its field is one in the other items of its array. An enum
     /// with `#[serde(tag)]` merges field by field, so give its fields defaults. Any other enum with
     /// fields needs a `RecordJson`, because an `OrJson` keeps both of two concurrent variants.

@@ -62,7 +62,7 @@
 //!   if all were deleted and the new text is still empty do they return.
 //! - If you restore a removed item while another user removes it too, the item returns as you
 //!   removed it, without the edits that only the other removal saw. Characters that were typed
-//!   beside the lost text appear at the end of their text.
+//!   beside the lost text appear at the end of their text. Undoing the other removal repairs that.
 //! - Restoring a record writes another user's concurrent value in it again. That user's concurrent
 //!   undo or removal of the value can then be lost.
 //! - In an `OrMap` of `RecordJson`, removing a record's last key removes the record. The undo then
@@ -72,8 +72,11 @@
 //! - Your undo restores the value that you overwrote, even if its writer has since tried to undo it.
 //! - If two users concurrently restore an item to different positions, one position wins.
 //! - If another user concurrently restores a record and removes it again, your restored record
-//!   lacks the values of its `MvCell` and `ResettableCounter` fields.
-//! - A [`TotalWinsCounter`](crate::TotalWinsCounter) is exact only for increments that were undo steps.
+//!   lacks the values of its `MvCell` and `ResettableCounter` fields. Restoring a version repairs
+//!   that.
+//! - A [`TotalWinsCounter`](crate::TotalWinsCounter) is exact only for increments that were undo
+//!   steps. Repeated steps add about 20 bytes for each handle, and again after each reset.
+//! - Bringing back a count or an `MvCell` value permanently adds 10 to 60 bytes for each writer.
 
 mod history;
 mod watch;

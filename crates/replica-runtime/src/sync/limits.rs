@@ -11,7 +11,18 @@ use crate::system::lock;
 /// connections, memory and buffers. None applies to server code or to replication.
 ///
 /// The size limit of a document's content is the node's
-/// [`max_value_bytes`](replica::Config::max_value_bytes). Its history may be 16 times as large.
+/// [`max_value_bytes`](replica::Config::max_value_bytes). These limits are fixed:
+///
+/// - A document's history may take 16 times the size limit. Removals may take the history and the
+///   memory to twice their limits.
+/// - A message may take 36 times the size limit, plus 32 KiB.
+/// - A document's name may take 1 KiB, a token 16 KiB, and a device's presence 4 KiB.
+/// - A document shows the presence of at most 1,000 devices.
+/// - A connection gets 0.25 seconds of processor time per second. Beyond that, its input waits.
+///
+/// An open document takes twice its memory once server code has edited it, or a device has edited a
+/// `Merged` field. Each processor core can also decode one large input, which briefly takes up to
+/// four times `document_memory_bytes`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
@@ -34,7 +45,8 @@ pub struct Limits {
     /// The maximum number of documents that one connection has open. The default is 256.
     pub open_documents: usize,
     /// The messages per second that a device may send before the server delays them. Opening a
-    /// document counts as five messages. The default is 500.
+    /// document counts as five messages, and a ping or a WebSocket fragment as one. The default is
+    /// 500.
     pub messages_per_second: u32,
     /// The bytes per second that a device may send before the server delays them. The default is 2
     /// MiB.

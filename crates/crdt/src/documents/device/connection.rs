@@ -15,8 +15,9 @@ pub(super) const FIRST_PATIENCE_MS: u64 = 2_500;
 /// A device that was itself suspended gets this long to read the replies that wait for it.
 const GRACE_MS: u64 = 250;
 
-/// The bytes of an unfinished transfer that extend the allowed silence by a millisecond. On a slow
-/// link, one lost segment stalls TCP for seconds, and a new connection would repeat the transfer.
+/// The bytes of an unfinished transfer that extend the allowed silence by a millisecond. Behind a
+/// router's queue of 64 KB at 100 kbit/s, one lost segment stalls TCP for 5 to 10 seconds, and a
+/// new connection would repeat the transfer.
 const BYTES_PER_MS: usize = 32;
 
 /// The least size of an upload.

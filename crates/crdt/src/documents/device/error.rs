@@ -14,7 +14,8 @@ use crate::document::DocumentError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SyncError {
-    /// No node could be reached, or the node cannot reach its cluster. The device keeps trying.
+    /// No node could be reached, or the node cannot reach its cluster. The device tries another
+    /// node after a pause.
     #[error("the cluster is unavailable: {reason}")]
     #[non_exhaustive]
     Unavailable {
@@ -26,15 +27,16 @@ pub enum SyncError {
     #[error("the token gives no access to the document; reconnect with another token")]
     Denied,
     /// The device has local changes, but its access token permits only reading. The device keeps
-    /// receiving the changes of others.
+    /// receiving the changes of others. With write access, the error becomes `Withheld`.
     #[error("the token allows only reading the document, so the changes stay on this device")]
     ReadOnly,
-    /// Server code has deleted the document. Its name cannot be used again.
+    /// Server code has deleted the document. Its name cannot be used again. Copy the local content
+    /// to another name.
     #[error("the document was deleted; its name cannot be used again")]
     Deleted,
     /// The document's name does not go with the requested type. Either the cluster stores a
     /// document of another type under this name, or the server is not configured to serve the
-    /// requested type for names with this prefix.
+    /// requested type for names with this prefix. The device asks again on its next connection.
     #[error(
         "this name holds another type, or the server does not serve this type under its prefix"
     )]
@@ -49,8 +51,8 @@ pub enum SyncError {
         /// The limit in bytes.
         limit: u64,
     },
-    /// The connection has too many open documents. The document opens when another one closes, or
-    /// when it has an edit to upload.
+    /// The connection has too many open documents. The document opens when another one closes. An
+    /// edit or a `refresh` opens it in place of the document that has been idle longest.
     #[error("a connection can have at most {limit} open documents; close one")]
     #[non_exhaustive]
     TooManyDocuments {
@@ -59,7 +61,9 @@ pub enum SyncError {
     },
     /// A size limit was exceeded by a document name, an access token, a presence value (transient
     /// data such as a cursor), a message, the output that a node has queued for the device, the
-    /// document's [history](crate::document::Sizes), or the memory of the decoded document.
+    /// document's [history](crate::document::Sizes), or the memory of the decoded document. After a
+    /// refusal for history or memory, the device keeps receiving, and tries again after its next
+    /// edit.
     #[error("the {what} takes {size} bytes, but the limit is {limit}{}", remedy(.what))]
     #[non_exhaustive]
     OverLimit {
@@ -71,7 +75,9 @@ pub enum SyncError {
         limit: u64,
     },
     /// The device cannot decode the node's data, or the node cannot decode the device's. The usual
-    /// cause is that the receiver's version of the document's struct lacks a new field.
+    /// cause is that the receiver's version of the document's struct lacks a new field. The device
+    /// keeps receiving unless it has the older version, and tries again after its next edit or on
+    /// its next connection.
     #[error("the data of the document cannot be read: {reason}")]
     #[non_exhaustive]
     Incompatible {

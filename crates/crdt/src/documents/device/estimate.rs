@@ -1,4 +1,8 @@
 //! The size of a document on a node, kept without a pass over the document for each change.
+//!
+//! A cache adds up its changes, and measures the document only when a sum reaches its limit or the
+//! memory has grown by half. Built-in types mark their history for the encoder, so the tombstones
+//! of an application's own `DotStore` count as content.
 
 use super::DocumentType;
 use crate::causal::Causal;

@@ -1,4 +1,8 @@
 //! A copy of a document's state that lags behind it.
+//!
+//! The copy joins each delta, because cloning the state for each change would copy a chunk of
+//! records or a whole text. After opening or a rollback, the first insertion, removal or move in a
+//! list still copies its positions or their index.
 
 use alloc::borrow::Cow;
 use serde::Serialize;

@@ -208,6 +208,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// The limit does not apply to the sum of several inputs, or to local edits.
     ///
+    /// For each saved byte, pasted text takes about 1.3 bytes of heap, edited or rich text 7,
+    /// structs and trees 14, and `OrJson` objects 20. These figures omit allocator overhead, and
+    /// come from `cargo test -p crdt --test cases memory_limit -- --nocapture` on a 64-bit machine.
+    ///
     /// ```
     /// use crdt::document::DocumentError;
     /// use crdt::{Document, Text};

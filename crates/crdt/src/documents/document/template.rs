@@ -41,6 +41,10 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// copy knows to be removed stays removed. The handle keeps a copy of its templates, which a
     /// restore adds to an older version.
     ///
+    /// Texts, lists, sets and counts add up. The strings of an `OrJson` template are plain values,
+    /// not editable text. The check for repetition misses counts, edited texts and items, the
+    /// content of other devices, and a second template of an earlier run.
+    ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};
     ///

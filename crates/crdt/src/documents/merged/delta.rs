@@ -54,6 +54,9 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// that it has folded stay. If a delta alone is not a valid state of `T`, keep the field in a
     /// `RecordMap` or `RecordList`, where the removal wins, and do not call `clear`.
     ///
+    /// The field stays within about three times the size of its value. A large value that a small
+    /// delta has overwritten can stay for thousands of edits, whereas `update` frees it at once.
+    ///
     /// # Errors
     /// The error of [`update`](Self::update), for the delta. The field is then unchanged.
     pub fn update_delta(&mut self, change: impl FnOnce(&mut T) -> T) -> Result<(), EnvelopeError> {

@@ -43,9 +43,9 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// counts or unique tags of this writer.
     ///
     /// No other writer has the ID, and the value includes all earlier edits under it. Do not store
-    /// the ID elsewhere: a writer gets a new one when it opens the document again, and after a
-    /// removal of the field. Each ID stays in the field and takes about 30 bytes, besides the entry
-    /// that your type keeps for it.
+    /// the ID elsewhere: a writer gets a new one when it opens the document again, after a removal
+    /// of the field, and after a delta edit that fails or panics. Each ID stays in the field and
+    /// takes about 30 bytes, besides the entry that your type keeps for it.
     ///
     /// ```
     /// use crdt::{Document, Merged, PnCounter};

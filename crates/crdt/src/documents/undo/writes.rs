@@ -1,4 +1,8 @@
 //! Reverts the writes to one place: a register, a flag or an element of a set.
+//!
+//! A restored write has a new dot, and does not name its origin. While a step's own write is live,
+//! the undo reverts only that write. Afterwards it reverts any value that reads as the step left
+//! it, even another user's.
 
 use core::fmt::Debug;
 use core::hash::Hash;

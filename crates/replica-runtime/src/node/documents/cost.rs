@@ -1,4 +1,7 @@
 //! Decides on which thread the work on a document runs, so that it delays no other document.
+//!
+//! The largest steps run at low priority, so large documents open slowly on a saturated node.
+//! Keystrokes wait in no queue.
 
 use std::panic::resume_unwind;
 use std::sync::LazyLock;

@@ -1,4 +1,8 @@
 //! The task of a room. It executes the cache's requests, and passes on its messages.
+//!
+//! A write costs about the same for one edit as for ten, so a document with several writers pauses
+//! after each request to batch them. A single writer causes no pause, because it may wait for each
+//! edit before it makes the next.
 
 use bytes::Bytes;
 use crdt::document::cluster::SyncError;

@@ -1,4 +1,7 @@
 //! Reverts the changes to a [`RecordJson`].
+//!
+//! An undo restores a container even though it hides a concurrent scalar, because the step may hold
+//! the container's only copy.
 
 use super::RecordJson;
 use super::node::{Node, Object, edit_optional, entries, scalar};
