@@ -59,9 +59,9 @@ pub use tokio_rustls::rustls;
 ///
 /// If the struct is in another module, import its derived trait too, here `CardEdit`.
 ///
-/// Call the macro once for each type. `export_document!(OrJson)` adds one of the package's own types
-/// to your module; the others are `RichText`, `RecordJson` and `Tree`. `web/README.md` has the
-/// build commands.
+/// Call the macro once for each type. `export_document!(OrJson)` adds one of the package's own
+/// types to your module; the others are `RichText`, `RecordJson` and `Tree`. `web/README.md` has
+/// the build commands.
 #[cfg(feature = "web")]
 #[macro_export]
 macro_rules! export_document {

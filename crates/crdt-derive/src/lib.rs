@@ -25,7 +25,8 @@ pub fn derive_crdt(input: TokenStream) -> TokenStream {
     expand(input, causal::derive)
 }
 
-/// Takes the place of `Crdt` if `crdt` lacks the feature `documents`, so that the error names it.
+/// Replaces the derive `Crdt` if `crdt` lacks the feature `documents`, and reports a compile error
+/// that names the missing feature.
 #[doc(hidden)]
 #[proc_macro_derive(CrdtWithoutDocuments, attributes(crdt))]
 pub fn derive_crdt_without_documents(_: TokenStream) -> TokenStream {

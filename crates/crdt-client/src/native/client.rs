@@ -165,7 +165,7 @@ impl Client {
     /// # Errors
     /// [`Error::Unconfirmed`] if the cluster lacks some edits. The copies then stay, and the client
     /// keeps running unless an edit was made during this call.
-    /// Otherwise the same as for [`erase_with_edits`](Self::erase_with_edits).
+    /// The call can also fail with the errors of [`erase_with_edits`](Self::erase_with_edits).
     pub async fn erase(&self) -> Result<(), Error> {
         let check = async || match self.unconfirmed().await? {
             names if names.is_empty() => Ok(()),

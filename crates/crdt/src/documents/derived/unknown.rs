@@ -60,8 +60,9 @@ mod editing {
     }
 
     impl Undo for Unknown {
-        /// Reverts only the fields that still have all events that the step left. A later edit
-        /// that has replaced one may be an overwrite, which the old events must not contend with.
+        /// Reverts only the fields that still have all events that the undo step left in them. If a
+        /// later edit has replaced such an event, that edit may be an overwrite, and restoring the
+        /// old events would conflict with it.
         fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
             let touched = old
                 .fields

@@ -147,8 +147,8 @@ pub enum ToDevice {
     Expired,
     /// The channel or the connection is closed.
     Closed(SyncError),
-    /// Lists some of the cluster's replicas, each as a lasting key and its current incarnation. A
-    /// restored replica has a new incarnation.
+    /// Lists some of the cluster's replicas, each as a stable identifier and its current
+    /// incarnation. A replica that was restored from a backup has a new incarnation.
     Replicas(Vec<(u64, u64)>),
     /// The first message of a connection. [`PROTOCOL`] requires a node to send it.
     Protocol2,

@@ -158,7 +158,8 @@ impl Operation<'_> {
     }
 }
 
-/// Turns the strings that are `marked` into texts, because an `OrJson` does not read the marks.
+/// Converts each string that `marked` wraps as `{"$text": ..}` into an editable text. An `OrJson`
+/// does not interpret that wrapper itself.
 fn make_texts(edit: &mut Edit<'_, OrJson>, pointer: &str, marked: &Value) -> Result<(), JsonError> {
     if let Some(string) = marked_text(marked) {
         return edit.set_text(pointer, string);

@@ -64,7 +64,8 @@ pub(crate) fn item_changes<'a>(
     Ok(Matching::of(view, old, new, has_parts)?.changes())
 }
 
-/// Returns the indices in each run of equal `old` items of which `changes` remove only some.
+/// Returns the indices of the `old` items that lie in a run of equal items, if `changes` remove
+/// some but not all items of that run.
 pub(crate) fn interchangeable(old: &[Value], changes: &[ItemChange<'_>]) -> Vec<usize> {
     let mut is_removed = vec![false; old.len()];
     for change in changes {
@@ -163,7 +164,8 @@ impl<'a> Matching<'a> {
         };
         let is_in_place = old.len() == new.len() && !has_hidden && old.iter().all(is_quantity);
         if is_in_place && !is_shifted(old, new) {
-            // An equal number or flag elsewhere is a move only if the others make room for it.
+            // A number or flag that reappears at another index counts as moved only if it is part
+            // of a permutation. All other items count as edited in place.
             matching.pair_permuted();
             (0..old.len()).for_each(|index| matching.pair(index, index));
         }

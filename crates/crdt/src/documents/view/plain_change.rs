@@ -15,7 +15,8 @@ use crate::traits::view::{
     View, ViewError, convert, each_entry, each_item, input_to_json, is_json, to_json,
 };
 
-/// Refuses a move that would lose something.
+/// Returns the error for a move of a record that would lose `loss`. `cure` tells the user how to
+/// avoid the loss.
 fn refused_move(loss: &str, cure: &str) -> ViewError {
     ViewError::new(format_args!(
         "the change seems to remove a record and add it again elsewhere, which would lose {loss}; \

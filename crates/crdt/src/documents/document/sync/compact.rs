@@ -109,13 +109,13 @@ pub(super) struct CompactLink {
     /// The number of calls before the next payload.
     pause: usize,
     backoff: usize,
-    /// The payloads that had to be sent again since the peer last acknowledged a new version.
+    /// The number of payloads that were resent since the peer last acknowledged a new version.
     resends: usize,
-    /// The packets that have arrived since the link last made progress.
+    /// The number of packets that have arrived since the link last made progress.
     fruitless: usize,
     /// The highest echo, or else the last probe before the link existed.
     their_echo: u64,
-    /// Whether a packet was sent since one arrived.
+    /// Whether this handle has sent a packet since it last received one.
     is_unanswered: bool,
     our_fingerprint: Option<Fingerprint>,
     sketch_level: u32,
@@ -521,7 +521,7 @@ impl CompactLink {
         }
     }
 
-    /// Counts a resend, and lengthens the pause by a varying number of calls.
+    /// Counts a resend, and lengthens the pause by a varying number of `sync_message` calls.
     fn vary_pause(&mut self) {
         self.resends = self.resends.saturating_add(1);
         self.pause += scattered(self.resends);
@@ -579,8 +579,9 @@ impl Remote {
     }
 }
 
-/// Returns a delay for a repetition, in calls, that falls into step with no periodic loss. The
-/// delay is below `attempt` and below 64, so a link outlasts any loss with a shorter period.
+/// Returns a pseudo-random delay for a resend, in calls of `sync_message`, so that resends do not
+/// keep coinciding with a periodic loss. The delay is below `attempt` and below 64, so a resend
+/// eventually gets past any loss with a shorter period.
 fn scattered(attempt: usize) -> usize {
     Choices::new(attempt as u64).pick(attempt.min(64))
 }

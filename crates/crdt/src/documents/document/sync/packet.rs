@@ -67,7 +67,8 @@ pub(super) struct Header {
     /// The sender's version. A bare acknowledgement has 0, which is shorter.
     pub(super) version: u64,
     pub(super) content: Content,
-    /// In a framed packet, which is never chained, this asks for sketches.
+    /// Whether the packet continues a chain. A framed packet never does, so there the flag asks the
+    /// receiver to send its digests as sketches.
     pub(super) is_chained: bool,
     pub(super) refusal: Option<Refusal>,
 }
@@ -180,8 +181,9 @@ impl Packet {
         Ok((bytes, tables))
     }
 
-    /// Decodes all but the delta. Returns `None` for a short packet that is not for `expected`, and
-    /// for a compatible message whose sender also speaks this protocol.
+    /// Decodes a packet except for its delta. Returns `None` for a short packet that is not for the
+    /// route `expected`, and for a message in the compatible format whose sender also speaks this
+    /// protocol.
     pub(super) fn decode<'a, T: Shape>(
         bytes: &'a [u8],
         expected: Option<Route>,
@@ -191,7 +193,8 @@ impl Packet {
         check_size(bytes)?;
         let Some((stated, rest)) = split_short(bytes) else {
             if !bytes.starts_with(frame::START) {
-                // The envelope's checks tell a compatible message from damage and from other data.
+                // Decoding the envelope distinguishes a message in the compatible format from
+                // corrupt or unrelated bytes.
                 let mut is_ignored = false;
                 let refuse = |payload: &[u8]| {
                     is_ignored = is_from_compact_handle(payload);
@@ -266,8 +269,9 @@ impl<'a> Body<'a> {
     }
 }
 
-/// Returns whether a compatible message comes from a compact handle of release 0.1, which sends one
-/// after many unanswered packets. Such a handle pads the varint of its version with a zero byte.
+/// Returns whether a message in the compatible format comes from a handle of release 0.1 that uses
+/// the compact format. Such a handle sends one after many unanswered packets, and pads the varint
+/// of its version with a zero byte.
 fn is_from_compact_handle(payload: &[u8]) -> bool {
     let fields =
         postcard::take_from_bytes::<(ObjectId, ReplicaId, Option<ReplicaId>, u64)>(payload);

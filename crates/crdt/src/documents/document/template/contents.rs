@@ -32,7 +32,9 @@ impl<T: View> Contents<T> {
     ) -> Result<Causal<T>, ViewError> {
         let fitted = self.fitted(template, state);
         if !state.context().intersects(template.context()) {
-            // A first template precedes all edits, but users may have anticipated a later one.
+            // The first template precedes all edits, so it is compared with the whole state. Users
+            // may have written the content of a later template themselves, so a later one is
+            // compared only with the earlier templates.
             let earlier = if self.all.is_bottom() {
                 state
             } else {

@@ -11,7 +11,8 @@ const REPEATED: &str = "the template would repeat content that the document has;
                         template unchanged or frozen, use no hash set in it, and put new keys in a \
                         second template";
 
-/// Fails if `template`, once `fitted`, adds a text or an item to a place of `state` that has it.
+/// Fails if `template` would add a text or an item to a place of `state` that already has it.
+/// `fitted` is the template without the events that the edits in `state` outrank.
 pub(super) fn check_repetition<T: View>(
     [template, fitted]: [&Causal<T>; 2],
     state: &Causal<T>,
@@ -22,7 +23,7 @@ pub(super) fn check_repetition<T: View>(
     let joined = state.clone().joined(fitted);
     match [template, state, &joined].map(|it| it.store().to_json()) {
         [Ok(added), Ok(before), Ok(after)] => check(&added, &before, &after),
-        // A value without a view must not keep a document from opening.
+        // A value that JSON cannot hold skips the check, so that the document still opens.
         _ => Ok(()),
     }
 }
@@ -38,7 +39,8 @@ fn check(added: &Value, before: &Value, after: &Value) -> Result<(), ViewError> 
             if after.len() == before.len() + added.len() {
                 added.iter().any(|item| before.contains(item))
             } else {
-                // A rich text unites neighbouring runs.
+                // A rich text merges adjacent runs of equal format, so the check compares the text
+                // of each run.
                 let mut runs = zip(added, zip(before, after));
                 runs.any(|(added, (before, after))| {
                     check(&added["insert"], &before["insert"], &after["insert"]).is_err()

@@ -78,7 +78,7 @@ impl<T: View> View for OrList<T> {
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
         let has_parts = |index: usize| !(old[index].is_number() || old[index].is_boolean());
         let changes = item_changes(&edit.to_json()?, [old, new], &has_parts)?;
-        // Items that look equal can differ in the fields that this version lacks.
+        // Items that look equal can differ in fields that this version of the type does not know.
         let has_unknown = |item: &T| find_unknown(item, &live(item)).is_some();
         for index in interchangeable(items(old)?, &changes) {
             if edit.get(index).is_some_and(has_unknown) {

@@ -9,7 +9,7 @@ use serde_json::Value;
 /// The fields that identify a record.
 pub(super) const KEYS: [&str; 3] = ["id", "_id", "uuid"];
 
-/// Bounds the work of [`is_shifted`].
+/// The largest shift that [`is_shifted`] tries, which bounds its work.
 const MAX_SHIFT: usize = 64;
 
 /// Returns whether the two values have different keys.
@@ -140,7 +140,7 @@ pub(super) fn is_shifted(old: &[Value], new: &[Value]) -> bool {
     };
     let old = &old[first..=last];
     let new = &new[first..=last];
-    // The edits in place would have to be more than the insertions and removals.
+    // A shift counts only if it needs fewer insertions and removals than there are changed places.
     let mut distances = (1..places.len().div_ceil(2)).take(MAX_SHIFT);
     let follows = |a: &[Value], b: &[Value], distance| b.starts_with(&a[distance..]);
     old.iter().all(Value::is_number)

@@ -1,4 +1,4 @@
-//! Notices a record that a plain change takes to another list, key or field.
+//! Detects that a call of `change_plain` moves a record to another list, key or field.
 //!
 //! Such a record is written again from its plain form, which loses the fields that this form lacks.
 
@@ -11,23 +11,25 @@ use serde_json::Value;
 use super::evidence::{KEYS, is_blank, is_rearranged, key, name};
 use super::{Matching, is_replaced};
 
-/// The records that a plain change seems to move.
+/// The records that a call of `change_plain` seems to move.
 #[derive(Default)]
 pub(crate) struct Relocations {
-    /// Whether some record is removed, and may be among the new ones.
+    /// Whether a removed record seems to be added again elsewhere.
     pub(crate) has_removed: bool,
     /// Whether some records take each other's places, so that each counts as an edit of another.
     pub(crate) has_exchanged: bool,
-    /// The name of a field that one of these has in the view, but not in its plain form.
+    /// The name of a field that a moved record has in the view, but not in its plain form.
     pub(crate) omitted: Option<String>,
 }
 
-/// Something by which a record can be recognised in another place, even after an edit.
+/// A feature that identifies a record in another place, even after an edit.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Mark {
-    /// The key of the record or of one around it, and the name of another field or `""`.
+    /// The ID of the record or of an enclosing record, and either the name of one of the record's
+    /// other fields or `""`.
     Field(Option<String>, String),
-    /// All fields except the key, which may follow the key of a map.
+    /// All fields of the record except its ID, because the ID may change with the record's key in a
+    /// map.
     Contents(String),
 }
 
@@ -41,11 +43,12 @@ struct Record {
 #[derive(Default)]
 struct Changes {
     removed: Vec<(Record, Vec<Mark>)>,
-    /// The objects in whose place a record has another key or none. A struct's field is edited even
-    /// so.
+    /// The objects whose place now holds a record with another ID or without one. In a struct's
+    /// field, such a replacement is still written as an edit of the old object.
     displaced: Vec<(Record, Vec<Mark>)>,
     added: BTreeSet<Mark>,
-    /// The objects whose name changes in their place, with their new values.
+    /// The objects that stay in place while their ID or identifying strings change, each with its
+    /// new value.
     renamed: Vec<(Record, String)>,
 }
 
@@ -86,7 +89,8 @@ impl Relocations {
 impl Changes {
     fn compare(&mut self, view: &Value, old: &Value, new: &Value) {
         if key(old).is_some() && new.is_object() && key(old) != key(new) {
-            // The comparison below decides on the records in it that have keys of their own.
+            // Nested records with their own IDs are left out here, because the comparison below
+            // handles them.
             let mut replaced = Self::default();
             replaced.remove(view, &without_inner_records(old), None);
             self.displaced.append(&mut replaced.removed);
@@ -126,7 +130,7 @@ impl Changes {
         }
         // A list that is read as a set has another order, and its items omit nothing.
         let view = if is_rearranged(old, view) { old } else { view };
-        // The write reports a list that cannot be matched.
+        // If the items cannot be matched, writing the change reports that error later.
         let Ok(matching) = Matching::of(view, old, new, &|_| false) else {
             return;
         };
@@ -179,7 +183,7 @@ impl Record {
     }
 }
 
-/// Returns `value` with `null` in place of each object in it that has a key.
+/// Returns `value` with `null` in place of each nested object that has an ID.
 fn without_inner_records(value: &Value) -> Value {
     let part = |part: &Value| match key(part) {
         Some(_) => Value::Null,
@@ -192,7 +196,8 @@ fn without_inner_records(value: &Value) -> Value {
     }
 }
 
-/// Returns the marks of `record`, whose own or outer key is `inherited_key`.
+/// Returns the features that identify `record`. `inherited_key` is the record's own ID, or else
+/// that of the enclosing record.
 fn marks(record: &Value, inherited_key: Option<&String>) -> Vec<Mark> {
     let mut fields = record.as_object().cloned().unwrap_or_default();
     let has_own_key = key(record).is_some();
@@ -205,7 +210,8 @@ fn marks(record: &Value, inherited_key: Option<&String>) -> Vec<Mark> {
 
     marks.extend(fields.keys().map(|field| mark(field)));
     let contents = Value::Object(fields);
-    // Equal numbers in the parts of two records are often just defaults.
+    // Contents without an ID or a string identify no record, because equal numbers are often just
+    // defaults.
     if has_own_key || name(&contents).is_some() {
         marks.push(Mark::Contents(contents.to_string()));
     }

@@ -49,7 +49,8 @@ impl Undo for Text {
             let absent = dropped.difference(&text.declared_of(&dropped));
             let mut deleted = hidden.difference(&dropped);
             let is_still_empty = is_emptied && text.is_empty();
-            // No user has made a record again that only this undo brings back.
+            // If this undo is restoring the enclosing record, no other user can have replaced the
+            // text.
             let is_same_text = is_still_empty || text.parts().2.undo.restores_record;
             if !is_same_text && text.is_made_again(origin, &before) {
                 deleted = text.declared_of(&deleted);
@@ -85,7 +86,8 @@ struct Effect {
     revival: Option<Revival>,
 }
 
-/// The return of nodes that had gone with their text, through an undo or a restore.
+/// Nodes that were removed together with their whole text, and that an undo or a restore has
+/// brought back.
 struct Revival {
     nodes: CausalContext,
     /// The events that declare those nodes again.
@@ -106,16 +108,17 @@ impl Revival {
         })
     }
 
-    /// Lets the nodes go as they had gone before. Tombstones would pass for another user's
-    /// deletion, and keep the undo of the original removal from restoring them.
+    /// Removes the nodes again without tombstones, as the original removal did. Tombstones would
+    /// look like another user's deletion, and keep the undo of the original removal from restoring
+    /// the nodes.
     ///
-    /// A character that was typed since may need the nodes for its position, so they then stay.
+    /// The nodes stay if a character has been typed since, because its position may refer to them.
     fn revert(self, text: &mut Edit<'_, Text>) {
         let visible = text.visible_nodes();
         if !self.visible.includes(&visible) {
             return;
         }
-        // A character that was deleted since and has returned goes with its later events. The
+        // If a character was deleted and restored since, its later events are removed too. The
         // tombstones of all other deletions stay.
         let untouched = text.touched(&self.events).iter().map(Run::nodes).collect();
         let returned = self.nodes.intersection(&visible).difference(&untouched);
@@ -201,8 +204,8 @@ impl Text {
             .or_else(|| self.order().node_after(None))
     }
 
-    /// Returns whether this is another text than the one that had `origin` and `runs`. A restored
-    /// version can lack the nodes of `runs` too, but has some of those around them.
+    /// Returns whether this text has replaced the text that had `origin` and `runs`. A restored
+    /// version of the same text can lack the nodes of `runs` too, but has some of their neighbours.
     fn is_made_again(&self, origin: Option<Dot>, runs: &Runs) -> bool {
         let parents = runs.iter().map(|run| run.anchor.parent());
         let mut around = parents.chain(origin);
