@@ -2,7 +2,10 @@
 //! layout changes meet on three keys, with one node slow.
 //!
 //! A seed determines a run. `cargo test` runs 20 seeds, or the range in `MIXED_SEEDS`.
-//! `docs/internals/design/mixed-workload.md` gives an overview.
+//!
+//! In each *round*, one client sends a sequence of requests, several clients race, or three compete
+//! for a lock. The checker searches for an order in which a single Redis server would give the same
+//! replies. The server runs without sockets, pipelines or disks.
 //!
 //! A cluster starts with three nodes. Messages take 1 to 3 ms, and those of one node 2 to 100 ms
 //! more. In half of the runs, an operator adds, replaces and removes nodes and changes `K`. Clients

@@ -11,7 +11,7 @@
 //! 6. Each member publishes a [`Profile`]. The members that share a collection have rings of their own.
 //!
 //! Only for `replica-runtime`. Any release may change it.
-//! `docs/internals/design/members.md` gives the reasons.
+//! `docs/internals/design/gossip.md` gives the reasons.
 
 mod links;
 mod list;

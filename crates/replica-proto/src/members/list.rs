@@ -1,4 +1,7 @@
 //! The replicated list of members, and this node's verdicts on them.
+//!
+//! A node dials former members, and accepts only the same ID at the address. Another cluster that
+//! has taken over the address is thus merged only if it has the same name and ID there.
 
 use litemap::LiteMap;
 use serde::{Deserialize, Serialize};

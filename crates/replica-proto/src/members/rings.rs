@@ -4,6 +4,8 @@
 //! each. Every node thus has the same number of links, however long it has run, and the paths
 //! between nodes are as short as in a random graph. See Law and Siu, *Distributed Construction of
 //! Random Expander Networks*, 2003.
+//!
+//! Each join or departure replaces about eight links. Up to nine nodes all link to each other.
 
 use std::collections::BTreeSet;
 

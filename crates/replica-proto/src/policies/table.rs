@@ -8,6 +8,10 @@
 //! | read and write a table | [`Table`], [`Operation`], [`Step`], [`Reply`] |
 //! | read a range in pages | [`KeyRange`], [`Scan`], [`Page`] |
 //! | use the ordered map in your own [`Policy`](crate::api::Policy) | [`FieldMap`] |
+//!
+//! A batch of writes is one event, so no replica receives half of it. In return, the entries under
+//! one partition key must fit into `Config::max_cell_bytes`, and tables offer neither
+//! `Linearizable` nor `Sloppy`.
 
 mod field_map;
 mod operation;

@@ -1,4 +1,10 @@
 //! Time as the protocol sees it.
+//!
+//! A Lamport clock counts only writes: a message raises it without an increment. Otherwise
+//! background traffic would decide which of two concurrent writes wins. Ties are therefore common.
+//!
+//! A gossip node starts that clock at the Unix time in microseconds, which stays ahead of a million
+//! writes a second. Until a network partition heals, the side with the latest start thus wins.
 
 use crdt::Timestamp;
 use crdt::clock::{ClockError, HybridClock, LamportClock};

@@ -11,6 +11,12 @@
 //! | `versions.rs` | comparing versions with other nodes |
 //! | `plans.rs` | the plans that the driver has asked this node to apply |
 //! | `reports.rs` | the nodes' progress, and who takes the next step |
+//!
+//! A replica of the key that stores a later layout than it has adopted reads the key again, because
+//! the proposer may have failed before announcing it.
+//!
+//! A node without data starts with the initial layout. With one replica it would serve at once,
+//! although the cluster may have grown, so it waits until every member reports no later layout.
 
 pub(crate) mod known;
 mod plans;

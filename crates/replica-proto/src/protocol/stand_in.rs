@@ -1,5 +1,9 @@
 //! The stand-in's side of sloppy quorums. The replica's side is in
 //! `partition/coordinator/sloppy.rs`.
+//!
+//! A stand-in keeps each key's newest write as a *hint*, until every replica has confirmed it. It
+//! offers a hint before it sends the value, because a replica that catches up fetches the write
+//! anyway.
 
 mod handoffs;
 

@@ -8,6 +8,10 @@
 //! replica must see every write in the end. Without faults, a request may fail only with
 //! `Preempted` or for a timestamp below the horizon, which a forwarded sloppy write may report as
 //! an unknown outcome.
+//!
+//! After the faults, destroyed members are declared dead. The incarnations of former replicas must
+//! then be sealed, and tombstones purged. Each accepted plan must equal the adopted layout of its
+//! version, and a refused plan must never take effect.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom as _;

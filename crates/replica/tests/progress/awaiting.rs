@@ -1,4 +1,7 @@
 //! The troubles in which each client must make progress, and most clients await their calls.
+//!
+//! No call may fail on a contended key, or while the writes take a link up to 45 % of the timeout.
+//! Small writes must succeed beside an overload, and soon after the links have narrowed.
 
 use bytes::Bytes;
 use replica::{Command, NodeId, Request};

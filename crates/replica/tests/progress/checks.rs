@@ -1,6 +1,14 @@
 //! The troubles that a run causes, and what the cluster must achieve under each.
 //!
 //! All limits follow from the rates of the links and the sizes of the values.
+//!
+//! - Under five times the capacity, 75 % of the capacity completes, a write takes at most 1.5 times
+//!   the bytes that its replicas need, and requests succeed two timeouts after the load.
+//! - Beside a slow or paused node, no request through the others fails that starts a timeout later.
+//! - A node that catches up under writes receives at most 1.5 times the data and the writes.
+//! - A client that pipelines through a stall of half the timeout gets no error.
+//!
+//! `tests/faults` checks a sample of these troubles on real processes.
 
 use rand::RngExt as _;
 use replica::crdt::store::Cut;

@@ -187,7 +187,7 @@ fn cluster_without_a_layout_sends_its_whole_history() {
 }
 
 #[test]
-#[ignore = "slow without optimisation; docs/internals/design/history.md gives the command"]
+#[ignore = "slow without optimisation; `.ci/full histories` runs it"]
 fn two_hundred_losses_or_changes_add_at_most_half_to_the_traffic() {
     check(Past::LostDisks, 200, true);
     check(Past::LayoutChanges, 200, true);

@@ -3,6 +3,8 @@
 //! A token drops the writes that every replica has. A replica that was declared dead may lack those
 //! writes and still serve its old epoch, so the token names the epoch that began without it. Tokens
 //! have no field for that, and store epoch `n` as the events 1 to `n` of a reserved writer.
+//!
+//! A client that prunes its own token with `Status::stable` does not get the epoch.
 
 use crdt::ReplicaId;
 use crdt::causal::{CausalContext, DotRange};

@@ -2,6 +2,9 @@
 //!
 //! A batch means the same as its messages, delivered one after the other. Only the header differs:
 //! it has the clock of the last message.
+//!
+//! One lost message delays the whole batch. A message can name only one traced request, so
+//! `replicad` sends no batches at log level `debug`.
 
 use crdt::causal::Dot;
 use crdt::store::{Claim, Listing};

@@ -3,7 +3,7 @@
 //! The *history* is the membership view and the set of sealed incarnations. It grows with each lost
 //! disk and each layout change, and it changes rarely. A node replaces it with a digest in the
 //! messages that it sends, and the receiver restores it before any other code sees the message.
-//! `docs/internals/design/history.md` gives the reasons and the costs.
+//! `docs/internals/design/messages.md` gives the reasons and the costs.
 
 mod baselines;
 mod contexts;

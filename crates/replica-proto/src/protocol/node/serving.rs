@@ -4,6 +4,9 @@
 //! A replica caches its latest replies until it or the forwarding node restarts. Either restart
 //! begins a new *epoch* between the two nodes, which is unrelated to the epochs of a layout. A
 //! write executes only if it carries the current epoch, so a delayed copy cannot execute again.
+//!
+//! The outcome of a write with an earlier epoch is unknown. So is that of a write whose reply was
+//! lost and then evicted (`Config::max_kept_answers`).
 
 use litemap::LiteMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -8,6 +8,9 @@
 //! its context, receives what it lacks, and is asked in turn: pull and push in one exchange. New
 //! writes also go to a few random peers at once. See Demers et al., *Epidemic Algorithms for
 //! Replicated Database Maintenance*, 1987.
+//!
+//! Other replicas send no digest first, because purging, draining and trimming the log need the
+//! exchange even if no event is missing. It takes about ten bytes per incarnation and per gap.
 
 mod audit;
 mod index;

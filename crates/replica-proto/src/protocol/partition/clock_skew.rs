@@ -5,6 +5,15 @@
 //! replies. It rejects writes while it leads a majority of the replicas by more than the drift
 //! bound. A node with a wrong clock therefore stops only itself. A gossip node cannot count the
 //! replicas, and counts the peers whose clocks it has read instead.
+//!
+//! The bound applies to the next timestamp, which never goes back. It thus stops a node whose fast
+//! clock has been corrected, but not a cluster whose clocks were all set back together. A machine
+//! that was suspended rejects writes until its peers report their clocks again.
+//!
+//! A gossip node that is cut off extends its peers' last time by its monotonic clock. Otherwise a
+//! fast node would replace values that it takes for expired. If the peers were wrong and have all
+//! gone, it rejects writes until it restarts or gets a peer. A node that has read no clock trusts
+//! its own, because it cannot tell a wrong clock from a long outage.
 
 use bytes::Bytes;
 

@@ -5,6 +5,9 @@
 //!
 //! Only the highest ballot of the whole partition is durable. After a restart or a recovery, it
 //! applies to all keys. A fence that is too high delays requests, but is always safe.
+//!
+//! Until the garbage-collection watermark passes such a shared fence, a linearizable read or a
+//! deadline change of an older entry is repeated as an atomic operation.
 
 use bytes::Bytes;
 use crdt::{ReplicaId, Timestamp};

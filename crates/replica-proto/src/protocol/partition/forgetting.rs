@@ -2,7 +2,12 @@
 //!
 //! A *sweep* removes a key with an event once its grace period has ended. The causal context keeps the
 //! key's writes removed, however long another node is away. Sweeps are not urgent, so they travel only
-//! by anti-entropy. `docs/internals/design/forgetting.md` gives the reasons.
+//! by anti-entropy. `docs/internals/design/gossip.md` gives the reasons.
+//!
+//! The member with the lowest ID sweeps first, so a key costs one event. It judges deadlines by the
+//! time that most clocks have reached, and follows its peers if most of them share a wrong clock. A
+//! tombstone's grace period runs on the monotonic clock from its arrival, less the age of a hybrid
+//! timestamp. Lamport tombstones therefore stay while no node runs for a whole grace period.
 
 use bytes::Bytes;
 use crdt::causal::CausalContext;

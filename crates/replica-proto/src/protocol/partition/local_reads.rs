@@ -2,6 +2,9 @@
 //!
 //! Each is a shortcut with the result that [`handle_request`](Partition::handle_request) would have.
 //! Where that is not certain, it returns `None`, and the driver makes the request.
+//!
+//! Such a read can overtake a write that its caller has started but not awaited. Readers still
+//! update the lock's counter, so they scale less well than those of a lock-free map.
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Cell as _};

@@ -1,4 +1,13 @@
 //! Which replica gets a forwarded request, judged by its progress.
+//!
+//! Heartbeats do not show a slow disk or link, so the node compares the delays of the replicas'
+//! replies and acknowledgements. A small mark passes even a slow link quickly, so a replica also
+//! reports how long others wait for it. The choice precedes the first transmission, so no write
+//! executes twice.
+//!
+//! The first write after a pause takes one more round trip, and writes that were forwarded before a
+//! delay showed can time out. A skipped replica is used again once it acknowledges other messages
+//! or reconnects, or the others become slow.
 
 use super::{Charge, Flow, Size};
 use crate::api::NodeId;

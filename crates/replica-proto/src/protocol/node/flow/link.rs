@@ -1,4 +1,9 @@
 //! The one record of a peer: the two lanes to it, and all that is known about its speed.
+//!
+//! Anti-entropy yields on a *congested* link. Forwarded requests avoid a *stalled* peer. If a peer
+//! *lags*, sloppy requests use stand-ins, and forwarded requests that are safe to repeat move on. A
+//! peer that is only a few times slower than the others does not lag: using stand-ins sooner would
+//! overload a busy cluster, because each hint crosses a link twice.
 
 use super::lane::{Lane, Sample, Traffic};
 use super::parked::Parked;

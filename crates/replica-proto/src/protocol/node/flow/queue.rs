@@ -1,4 +1,6 @@
 //! The requests that wait for room. None of them has had any effect.
+//!
+//! Under lasting overload, a request that succeeds takes about half of its timeout.
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;

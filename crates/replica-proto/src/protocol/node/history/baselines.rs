@@ -4,6 +4,9 @@
 //! on no history, so each has its own *baseline*: the events of the writers that have been quiet for
 //! a while. It sends the baseline to a peer once, and later only its growth. When the peer has
 //! confirmed it, a mark stands for the baseline in the contexts.
+//!
+//! A new link thus carries about 13 bytes for each past writer, once in each direction. Memory and
+//! CPU time still grow with the writers.
 
 use crdt::Lattice as _;
 use crdt::causal::{CausalContext, Cell};

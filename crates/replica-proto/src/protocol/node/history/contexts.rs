@@ -2,6 +2,9 @@
 //!
 //! An abbreviated context contains a *mark* in place of the omitted events. Marks are events of a
 //! writer that no node can be, so an abbreviated delta is still valid and has the usual encoding.
+//!
+//! A mark takes 4 bytes. The sender also omits those incarnations' low watermarks, for which no
+//! purge waits.
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Cell, Dot};

@@ -3,6 +3,8 @@
 //! Their causal contexts contain the surviving events of all sealed incarnations. A replica sends
 //! these events to the forwarding node once, and both then replace them with a mark. The two
 //! messages have no header, so a request carries its [`Reference`] as events in its floor.
+//!
+//! The reference takes about 24 bytes. Messages to and from stand-ins are not abbreviated.
 
 use crdt::ReplicaId;
 use crdt::causal::{CausalContext, Dot, DotRange};

@@ -1,4 +1,9 @@
 //! Abbreviating the messages between the replicas of one partition.
+//!
+//! A replica abbreviates only if the receiver's last digest on this connection equals its own. A
+//! receiver that does not know a digest drops the message, and asks for full ones. The digest is
+//! 124 bits of XXH3, which is no defence against a malicious member. The header takes 18 bytes, or
+//! one without previous incarnations.
 
 use crdt::ReplicaId;
 use crdt::causal::{CausalContext, Cell, DotRange};

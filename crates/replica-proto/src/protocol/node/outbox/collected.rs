@@ -2,6 +2,11 @@
 //!
 //! A later write of a key takes the place of an earlier one, and its delta then also covers the
 //! earlier write. The peer thus has no gap in its causal context, and fetches nothing.
+//!
+//! A *push* is a write that no request awaits. Pushes are collected while the link has no room, and
+//! until the next millisecond if one has just gone alone. Waiting for an acknowledgement instead
+//! would triple the messages of sparse writes. In a burst, a peer thus sees a write up to one timer
+//! tick later, and may never see an overwritten value.
 
 use crdt::ReplicaId;
 use crdt::causal::Dot;

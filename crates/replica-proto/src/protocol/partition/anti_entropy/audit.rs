@@ -7,6 +7,10 @@
 //! A replica that disagrees with a majority of all replicas is corrupt. It discards its data and
 //! recovers from the others. Without such a majority, each replica reports the peers that it
 //! disagrees with, and an operator decides.
+//!
+//! Each audit hashes all entries, because a running checksum would make every write hash the old
+//! value. A busy partition rarely has equal contexts to compare. An entry that the disk has lost
+//! looks deleted, and read repair can spread that, so a storage backend must detect missing rows.
 
 use crdt::ReplicaId;
 use litemap::LiteMap;

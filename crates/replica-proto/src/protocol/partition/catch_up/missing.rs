@@ -1,4 +1,8 @@
 //! Choosing the entries that a peer lacks, as far as it has room for them.
+//!
+//! Each partial reply would repeat the value of an often overwritten key, so a source omits the
+//! values that the peer has. A learner may discard its copy and a gossip node may sweep a value, so
+//! those get all values.
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Dot, DotStore as _};

@@ -1,4 +1,7 @@
 //! Operations that queue for their key, from the queue to a read, a write or an atomic round.
+//!
+//! The waiting operations share a round, including a read between two of them. An operation whose
+//! session depends on missing writes gets its own, because those may never arrive.
 
 use bytes::Bytes;
 use crdt::Timestamp;

@@ -8,6 +8,11 @@
 //! A ballot that interrupts a write-back leaves its outcome unknown. A replica therefore refuses
 //! other ballots after a promise, until the coordinator writes back or withdraws its ballot.
 //! Refusing is always safe.
+//!
+//! This *reservation* also ends when the coordinator is unreachable. Withdrawals prevent deadlocks:
+//! the highest ballot succeeds, and the others retry at its write-back or after a random backoff.
+//!
+//! A failed condition thus takes two round trips, and leaves a tombstone on an absent key.
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Cell, Dot, DotStore};

@@ -12,7 +12,7 @@
 //!
 //! A write that an atomic operation has seen must not take effect again. The coordinator therefore
 //! repeats a write only once `K - W + 1` replicas rule that out. Every ballot needs the promise of
-//! one of them. `docs/internals/design/writes.md` has the reasons for these rules.
+//! one of them. `docs/internals/design/requests.md` has the reasons for these rules.
 
 use bytes::Bytes;
 use crdt::causal::Dot;

@@ -3,6 +3,9 @@
 //! One replica of each partition does this work. The others take over if it falls behind. Two
 //! replicas that remove the same value do no harm. Gossip nodes [forget](crate::protocol::partition::forgetting)
 //! instead.
+//!
+//! A partition removes at most 12,800 keys a second. A deleted counter keeps its writers' totals,
+//! its *remains*, while a concurrent increment can still arrive, and so while any replica is away.
 
 use bytes::Bytes;
 use crdt::causal::DotStore as _;

@@ -3,6 +3,13 @@
 //! A replica never joins a hint. It applies the hinted write as if a client had sent it again: with
 //! a dot of its own, and only above its horizon. The caller's timestamp makes that idempotent. So a
 //! late hint cannot bring back a deleted value, and a hint outlives its coordinator's incarnation.
+//!
+//! The coordinator asks one stand-in for each needed replica that is unreachable, recovering,
+//! silent or lagging. While a replica is missing, a read queries every other node.
+//!
+//! A write needs a majority even of two replicas, or a node that is cut off would confirm writes
+//! alone. Two replicas also get a read quorum of two, because `R = 1` selects the read-optimised
+//! mode, whose writes use no stand-ins.
 
 use bytes::Bytes;
 use crdt::causal::Dot;

@@ -1,4 +1,8 @@
 //! How long a node waits for the entries that it has requested.
+//!
+//! The timeout measures silence, because a fixed duration would be too short for a slow link or too
+//! long for a dead source. If the transport reports no progress (`Node::handle_receiving`), or
+//! below about 1 Mbit/s, a node fetches its first chunks several times.
 
 use crate::api::Config;
 

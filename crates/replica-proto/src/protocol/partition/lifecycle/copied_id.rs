@@ -3,6 +3,9 @@
 //! The original may have generated further dots under that ID, and only a client or an unreachable
 //! peer may hold them. The node keeps the ID while its peers check its data, because their events
 //! of that ID reveal a rollback. It takes a new ID just before it serves.
+//!
+//! If the peers have not confirmed its data by then, the node durably remembers the old ID. An
+//! unknown event or a later incarnation of that ID is then an identity conflict.
 
 use bytes::Bytes;
 use crdt::causal::Dot;

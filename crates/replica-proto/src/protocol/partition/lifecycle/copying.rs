@@ -2,6 +2,10 @@
 //!
 //! The learner counts in no quorum and shows its copy to nobody. The node decides when each chunk
 //! is requested, because one rate limit covers all its partitions.
+//!
+//! The logs are followed without a limit, so that the learner can catch up with the clients. A
+//! restart begins the transfer again. At the switch, the learner discards a copy with a fenced
+//! writer's event that the replicas lack, because they may have purged a tombstone above it.
 
 use crate::api::{NodeId, Policy};
 use crate::protocol::partition::context::Context;

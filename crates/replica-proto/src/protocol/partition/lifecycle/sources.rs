@@ -1,4 +1,8 @@
 //! The replicas that a node catches up with, and the requests for their data.
+//!
+//! A state transfer stays with one source, because only the events that all chunks share count for
+//! every key. The other sources send the rest from their logs. One whose log is too short costs
+//! another transfer.
 
 use bytes::Bytes;
 use crdt::ReplicaId;

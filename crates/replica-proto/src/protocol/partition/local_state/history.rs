@@ -3,6 +3,10 @@
 //! Deltas rely on this invariant: a replica that has seen an event for a key has also seen every
 //! event that the writer had seen for that key. A whole value preserves the invariant. A delta
 //! preserves it because its receiver first checks the events that the delta requires.
+//!
+//! A replica drops changes once all replicas have them, or when they outweigh the value. They can
+//! thus double the value's memory while a replica is away. A restart loses them, and a lagging
+//! replica then gets the whole value.
 
 use bytes::Bytes;
 use crdt::Lattice as _;

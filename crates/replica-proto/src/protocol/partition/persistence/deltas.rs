@@ -1,4 +1,7 @@
 //! The stored deltas of large values, and their merge into the stored cells.
+//!
+//! Each change is one row until the rows outweigh the value. The bytes per write are thus constant
+//! on average, and a value takes up to twice its size on disk.
 
 use bytes::Bytes;
 use crdt::Lattice as _;

@@ -2,6 +2,16 @@
 //!
 //! The rules here only delay the start of a ballot or of a request, and each delay ends by itself.
 //! They decide who makes progress, and safety depends on none of them.
+//!
+//! - After its round, a coordinator lets each competitor have one. If the next has no more work,
+//!   the others wait about two round trips.
+//! - A slow node's ballots and writes would always arrive below a busy coordinator's fence. A
+//!   replica that refuses a node twice therefore starts no ballot until that node succeeds, or half
+//!   a request timeout has passed.
+//! - A stream of plain writes would abort every round. After such an abort, new ones wait for the
+//!   coordinator's next write-back, for at most a quarter of their timeout. A request at level
+//!   `One` or a pipelined write to another key ends that wait, and can so make atomic operations
+//!   time out. A `Partition` without a `Node` never waits.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
