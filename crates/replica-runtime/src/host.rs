@@ -133,7 +133,7 @@ pub struct Host {
     service: Arc<dyn Service>,
     transport: OnceLock<Arc<dyn Transport>>,
     links: Mutex<Links>,
-    /// `None` once the node closes its store.
+    /// The node's durable state, or `None` once the node has begun to close its store.
     home: Mutex<Option<SharedHome>>,
     home_dropped: CancellationToken,
     events: mpsc::Sender<Event>,
@@ -142,13 +142,13 @@ pub struct Host {
     /// Counts the store's reads and writes. Unlike `store`, it does not keep the store open.
     store_operations: OnceLock<Arc<AtomicU64>>,
     stopping: CancellationToken,
-    /// Locked while the node stops.
+    /// The lock that serialises attempts to stop the node.
     stop_turn: tokio::sync::Mutex<()>,
     /// Whether the node has stopped, even if its actor still hangs.
     has_stopped: AtomicBool,
     /// Whether the node has stopped because it has created a second cluster.
     pub(crate) is_second_cluster: AtomicBool,
-    /// Whether a test has ever cut a link. Spares every message the lock otherwise.
+    /// Whether a test has ever cut a link. Until then, messages need not lock `links`.
     has_cuts: AtomicBool,
     invalid_messages: AtomicU64,
 }
@@ -375,7 +375,8 @@ impl Host {
         lock(&self.links).attach(control.clone());
         self.running.get_or_init(|| (cluster, control.clone()));
         if self.home().is_none() {
-            // The node was stopped before it had an actor to tell.
+            // The node was stopped before this actor existed, so the actor has not been told to
+            // end.
             return self.let_go();
         }
         self.follow_layouts(control);

@@ -15,7 +15,7 @@ pub(crate) struct Clock(Option<Shift>);
 /// How far a test has moved a node's clocks, in milliseconds.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Shift {
-    /// The time that has passed in addition, on both clocks.
+    /// The time that a test has added to both the wall clock and the monotonic clock.
     pub(crate) advance_ms: Arc<AtomicU64>,
     /// The error of the wall clock.
     pub(crate) skew_ms: Arc<AtomicI64>,

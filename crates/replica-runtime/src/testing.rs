@@ -47,14 +47,14 @@ pub struct Cluster<V: Value> {
     has_seeds: bool,
     /// The nodes on one side of the partition, if there is one.
     isolated: Vec<u32>,
-    /// The shift of each node's clocks. All share their advance.
+    /// The shift of each node's clocks. All nodes share one `advance_ms`.
     shifts: Vec<Shift>,
     configure: Configure,
 }
 
 type Configure = Box<dyn Fn(u32, Builder) -> Builder + Send + Sync>;
 
-/// Only a fault keeps new gossip nodes from listing each other for this long.
+/// How long to wait for new gossip nodes to list each other. Only a fault takes this long.
 const FORMING_LIMIT: Duration = Duration::from_secs(120);
 
 impl<V: Value> Cluster<V> {
@@ -125,7 +125,7 @@ impl<V: Value> Cluster<V> {
         }
     }
 
-    /// Makes room for a further node, and returns its number.
+    /// Reserves a port for a further node, and returns the node's number.
     fn add_place(&mut self) -> u32 {
         self.listeners.push(bind());
         self.nodes.push(None);

@@ -36,7 +36,8 @@ const STEP_BYTES: usize = 4 << 20;
 pub(super) struct Database {
     redb: redb::Database,
     medium: Arc<dyn StorageBackend>,
-    /// Grows with each read, write and sync, and so tells slow work from a disk that hangs.
+    /// The number of completed reads, writes and syncs, which distinguishes a slow disk from a hung
+    /// one.
     pub(super) operations: Arc<AtomicU64>,
     writing: Mutex<()>,
     damage: OnceLock<String>,

@@ -53,8 +53,8 @@ pub(super) struct Engine {
 /// The place of the commits that the tables lack.
 #[derive(Clone)]
 enum Front {
-    /// No run is in progress. These are the commits that the last run has left, and their log unless
-    /// they are from a journal.
+    /// No run is in progress. The fields are the commits that the last run has not applied to the
+    /// tables, and the log that holds them. Commits from a journal have no log.
     LeftOver(Arc<Changes>, Option<EarlierLog>),
     Log(Arc<Log>),
 }

@@ -453,7 +453,8 @@ fn holds_nothing(path: &Path) -> Result<bool, NodeDirError> {
 pub(super) struct Lock(File);
 
 impl Drop for Lock {
-    /// Closing the file is not enough. A child process that another thread is starting shares it.
+    /// Closing the file may not release the lock, because a child process that another thread is
+    /// starting shares the file descriptor.
     fn drop(&mut self) {
         let _closed_anyway = self.0.unlock();
     }

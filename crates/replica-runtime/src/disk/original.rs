@@ -1,8 +1,8 @@
-//! Tells a store from a copy of it.
+//! Detects whether a store is the original or a copy.
 //!
-//! Each start creates the file `store.original`, which holds its own inode number and creation time.
-//! A copy of that file is another file, so its contents do not describe it. Where files have no such
-//! description, every store may be a copy.
+//! Each start creates the file `store.original`, which holds its own inode number and creation
+//! time. A copy of that file has another inode, so its contents no longer match. On a file system
+//! that reports no such metadata, every store may be a copy.
 
 use replica::protocol::Start;
 use std::fs;
@@ -13,7 +13,7 @@ use super::create::{create_file, directory, sync_directory, with_suffix};
 
 const SUFFIX: &str = "original";
 
-/// Returns whether `store` is the original, a copy, or either.
+/// Returns whether `store` is the original, is a copy, or may be either.
 pub(super) fn start(store: &Path) -> Start {
     match describe(store) {
         Ok(_) if is_marked(store) => Start::Restore,
@@ -28,8 +28,9 @@ fn is_marked(store: &Path) -> bool {
     matches!((fs::read_to_string(&path), describe(&path)), (Ok(kept), Ok(found)) if kept == found)
 }
 
-/// Marks `store` as the original. The file is new, so an older mark that overwrites it does not fit.
-/// It replaces the old one atomically, because a crash must not make the store look like a copy.
+/// Marks `store` as the original. The marker is a new file, so an older marker that is later copied
+/// over it does not match. It replaces the old marker atomically, because a crash must not make the
+/// store look like a copy.
 pub(super) fn mark(store: &Path) -> io::Result<()> {
     let path = with_suffix(store, SUFFIX);
     let new = with_suffix(&path, "new");

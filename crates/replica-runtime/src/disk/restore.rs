@@ -181,7 +181,7 @@ fn check_fits(
     meant_for: NodeId,
 ) -> Result<(), RestoreError> {
     let made_of = manifest.owner.node;
-    // Only gossip nodes have IDs above the numbers, and each of them has all keys.
+    // Only gossip nodes have IDs above `MAX_NODES`, and each of them has all keys.
     let may_differ = meant_for != made_of && made_of.0 <= replica::api::MAX_NODES;
     let Some(terms) = manifest.terms.filter(|_| may_differ) else {
         return Ok(());

@@ -216,7 +216,8 @@ fn copy(
         from.scan(&name, &mut |key, value| {
             entries += 1;
             operations.fetch_add(1, Relaxed);
-            // One sync of a large copy would take so long that a shutdown took the disk for hung.
+            // Sync in steps. A single sync of a large copy would take so long that a shutdown would
+            // consider the disk hung.
             unsynced_bytes += key.len() + value.len();
             if unsynced_bytes >= COPY_CACHE_BYTES {
                 unsynced_bytes = 0;

@@ -53,7 +53,7 @@ pub struct Actor<M: Machine> {
     node: NodeId,
     /// Declared before the channels, so that it is dropped before [`Control::ended`] completes.
     disk: Box<dyn Disk>,
-    /// Declared after `disk`, which these values must outlive.
+    /// The values that must outlive `disk`. This field is declared later, so it is dropped later.
     kept: Vec<Arc<dyn Any + Send + Sync>>,
     shared: Arc<Shared<M>>,
     health: Arc<Health>,

@@ -45,7 +45,7 @@ pub enum Signal {
     GossipPeer(NodeId, bool),
     /// A peer's message is arriving slowly. See [`replica::protocol::Node::handle_receiving`].
     Receiving(NodeId),
-    /// This many members of a gossip cluster sweep deleted keys before this node does.
+    /// Set the number of gossip members that get to remove deleted keys before this node does.
     SweepRank(u32),
 }
 
@@ -241,8 +241,8 @@ impl Control {
         }
     }
 
-    /// Tells the peers that this node leaves. Returns how far it has handed over its data and whether a
-    /// peer still expects a reply, or `None` if the node has ended.
+    /// Tells the peers that this node is leaving. Returns how far the node has handed over its
+    /// data, and whether a peer still expects a reply. Returns `None` if the event loop has ended.
     pub(crate) async fn announce_departure(&self) -> Option<(Departure, bool)> {
         self.apply(Signal::Leave).await.then_some(())?;
         let departure = lock(&self.health.departure).unwrap_or(Departure::Done);
@@ -297,7 +297,7 @@ impl Control {
         self.health.gate.is_overloaded()
     }
 
-    /// Fails if the node is overloaded and has no place for a new call.
+    /// Fails if the node is overloaded and admits no further call.
     pub(crate) fn admit_call(&self) -> Result<(), RequestError> {
         match self.health.gate.admit() {
             // The call then reports that the node has stopped.

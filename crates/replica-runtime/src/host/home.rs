@@ -64,7 +64,8 @@ pub trait Home: Send {
         None
     }
 
-    /// Changes the terms of a node that has no cluster yet. The default does nothing.
+    /// Changes the cluster-wide settings of a node that has no cluster yet. The default does
+    /// nothing.
     fn set_terms(&mut self, terms: StoreTerms) {
         let _ = terms;
     }

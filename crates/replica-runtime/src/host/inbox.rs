@@ -67,8 +67,9 @@ impl<M: Machine> Inbox<M> {
         }
     }
 
-    /// Updates `gate` by the requests that wait here or for room in a keyspace. `unseen` of them
-    /// are among the arrivals, and `has_clients` says that a client waits for a keyspace.
+    /// Updates `gate` from the requests that wait in this inbox or in a keyspace's flow control.
+    /// `unseen` is the number of requests that the event loop has not received yet. `has_clients`
+    /// is whether a client awaits a keyspace's reply.
     pub(super) fn check_overload(
         &mut self,
         gate: &Gate,

@@ -66,7 +66,8 @@ impl Host {
         self.reaches_quorum_of(&|peer| self.is_reachable(peer))
     }
 
-    /// Returns whether this node and the members that pass `is_usable` make every quorum.
+    /// Returns whether this node and the members that pass `is_usable` are as many as the largest
+    /// quorum.
     pub(crate) fn reaches_quorum_of(&self, is_usable: &dyn Fn(NodeId) -> bool) -> bool {
         self.layout().is_some_and(|layout| {
             let quorums = layout.partitions().filter_map(|id| layout.quorums_of(id));

@@ -30,7 +30,7 @@ pub enum Origin {
 /// The stored data of a node that is starting.
 pub struct Source<'a> {
     origin: Origin,
-    /// How the node starts from its own store.
+    /// Whether the node's own store is the original or may be a copy.
     from_store: Start,
     now: Now,
     /// Whether the node is the only member, and corruption may have destroyed acknowledged writes.
@@ -77,7 +77,7 @@ impl<'a> Source<'a> {
         matches!(self.origin, Origin::Bootstrap)
     }
 
-    /// Sets whether the stored data is the original, a copy, or either.
+    /// Sets whether the stored data is the original, is a copy, or may be either.
     pub(crate) const fn starting(mut self, from_store: Start) -> Self {
         self.from_store = from_store;
         self

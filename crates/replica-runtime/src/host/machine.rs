@@ -172,14 +172,15 @@ pub trait Keyspace {
         0
     }
 
-    /// Describes the requests that wait for room. Only for this crate.
+    /// Describes the requests that flow control has not started yet. Only for this crate.
     #[doc(hidden)]
     fn pressure(&self, now: Now) -> Pressure {
         let _ = now;
         Pressure::default()
     }
 
-    /// Lets no message wait for a timer, because the event loop ends. Only for this crate.
+    /// Stops delaying messages for a timer, because the event loop is about to end. Only for this
+    /// crate.
     #[doc(hidden)]
     fn handle_stopping(&mut self) {}
 

@@ -89,7 +89,8 @@ pub struct Mailbox<M: Machine> {
 pub(super) struct Shared<M> {
     /// Only the actor writes the machine, and it never holds the lock while it waits for the disk.
     machine: RwLock<M>,
-    /// The bytes of the inputs that the actor has not seen yet, and the requests among them.
+    /// The size in bytes of the inputs that the actor has not received yet. The next field counts
+    /// the requests among those inputs.
     queued_bytes: AtomicUsize,
     queued_requests: AtomicUsize,
     /// Whether everything in `machine` is durable.
@@ -253,8 +254,8 @@ impl<M: Machine> Mailbox<M> {
         }
     }
 
-    /// Waits for the lock. A thread with other tasks must not wait for as long as the event loop
-    /// could hold it.
+    /// Waits for the state machine's lock. Unless the caller `may_block`, the wait is brief,
+    /// because the event loop can hold the lock for long and the thread has other tasks to run.
     #[cold]
     fn wait_to_read(&self, may_block: bool) -> Option<RwLockReadGuard<'_, M>> {
         if may_block {

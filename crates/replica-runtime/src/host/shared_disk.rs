@@ -18,17 +18,18 @@ struct Shared {
     is_durable: bool,
 }
 
-/// A share of a store, which commits all changes to one partition. The last share closes the store.
+/// A handle to a shared store, which commits all its changes to one partition. The last handle
+/// closes the store.
 pub(crate) struct SharedDisk {
     shared: Arc<Shared>,
     partition: PartitionId,
 }
 
-/// Creates further shares of a store for as long as one exists.
+/// A source of further handles to a shared store, for as long as one handle exists.
 pub(crate) struct DiskShares(Weak<Shared>);
 
 impl SharedDisk {
-    /// Returns the share for partition 0, and the source of the others.
+    /// Returns the handle for partition 0, and the source of the other handles.
     pub(crate) fn new(disk: Box<dyn Disk>, is_durable: bool) -> (Self, DiskShares) {
         let shared = Arc::new(Shared {
             interval: disk.interval(),
@@ -41,12 +42,12 @@ impl SharedDisk {
         (Self { shared, partition }, shares)
     }
 
-    /// Returns the stored data of this share's partition. This may block.
+    /// Returns the stored data of this handle's partition. This may block.
     pub(crate) fn read(&self) -> Result<Option<Box<dyn Storage>>, StorageError> {
         self.lock().read_partition(self.partition)
     }
 
-    /// Locks the store. Another share may hold it for as long as the disk takes.
+    /// Locks the store. Another handle may hold the lock for as long as the disk takes.
     fn lock(&self) -> MutexGuard<'_, Box<dyn Disk>> {
         let disk = &self.shared.disk;
         disk.try_lock().unwrap_or_else(|_| blocking(|| lock(disk)))
@@ -84,7 +85,7 @@ impl Disk for SharedDisk {
     }
 
     fn waits(&self) -> bool {
-        // Another share may be waiting for the disk.
+        // Another handle may be waiting for the disk.
         self.shared.is_durable
             && self
                 .shared

@@ -14,34 +14,35 @@ use replica::RequestError;
 
 use crate::system::lock;
 
-/// A node is overloaded if a request has waited for this part of the request timeout.
+/// A node is overloaded if a request has waited for the request timeout divided by this number.
 const WAIT_DIVISOR: u32 = 16;
 
-/// A queue is quick while requests wait for at most this part of the request timeout. Under
-/// overload, the protocol allows the same wait.
+/// A queue is *quick* while no request has waited for longer than the request timeout divided by
+/// this number. Under overload, the protocol allows the same wait.
 const QUICK_DIVISOR: u32 = 8;
 
 /// With fewer waiting requests than this, refusing them one by one takes no noticeable CPU time.
 const MANY_REQUESTS: usize = 1 << 10;
 
-/// The first limit on the requests that wait. So many keep a node busy.
+/// The initial limit on waiting requests, which is enough to keep a node busy.
 const KEPT_REQUESTS: usize = 1 << 8;
 
-/// A node lifts the limit if at most so many requests have waited at once for half a timeout.
+/// A node lifts the limit once no more than this many requests have been waiting for half a
+/// timeout.
 const CALM_REQUESTS: usize = 16;
 
-/// What waits in a node.
+/// A summary of the requests that wait in a node.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    /// The requests that the node has not seen yet.
+    /// The number of requests that the event loop has not received yet.
     pub(super) unseen: usize,
     pub(super) backlog: usize,
-    /// The requests in the protocol's queues.
+    /// The number of requests that the protocol's flow control has not started yet.
     pub(super) for_room: usize,
     pub(super) longest: Duration,
     /// Whether every request that the node has seen has its reply.
     pub(super) is_idle: bool,
-    /// Whether a request has recently waited in vain.
+    /// Whether the protocol has recently rejected a request because it had waited too long.
     pub(super) has_refused: bool,
     /// Whether the backlog has overflowed since it was last empty.
     pub(super) has_overflowed: bool,
@@ -52,7 +53,7 @@ pub(super) struct Waiting {
 pub(super) struct Gate {
     /// Whether more requests wait than the node can start soon.
     is_overloaded: AtomicBool,
-    /// Whether `quota` has a value. It spares each call the lock.
+    /// Whether `quota` has a value. If it has none, a call need not take the lock.
     has_quota: AtomicBool,
     quota: Mutex<Option<Quota>>,
 }
@@ -78,9 +79,10 @@ struct Limit {
     requests: usize,
     /// When the limit last grew, or the protocol last reported refusals.
     since: Instant,
-    /// That time, or when the queue was last slow.
+    /// The later of `since` and the last time at which the queue was slow.
     quick_since: Instant,
-    /// When many requests last waited, and when the gate was last closed.
+    /// When more than `CALM_REQUESTS` requests last waited. The next field is when the quota was
+    /// last exhausted.
     crowded: Instant,
     closed: Instant,
 }
@@ -183,8 +185,9 @@ impl Limit {
 
     /// Doubles the limit once the queue has been quick for half a timeout.
     ///
-    /// A longer queue costs throughput under overload, but a bounded load may need it. So a slow
-    /// queue stays for two timeouts, and then gets room for all requests that could start in time.
+    /// A longer queue costs throughput under overload, but a bounded load may need it. The limit of
+    /// a slow queue therefore stays for two timeouts, and then grows enough for all requests that
+    /// could start in time.
     fn advance(&mut self, waiting: &Waiting, timeout: Duration, now: Instant) {
         if waiting.backlog + waiting.for_room > CALM_REQUESTS {
             self.crowded = now;

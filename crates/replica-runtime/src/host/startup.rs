@@ -33,16 +33,16 @@ pub(super) enum Event {
 pub(crate) struct Startup {
     home: Box<dyn Home>,
     events: mpsc::Receiver<Event>,
-    /// Declared last, so that it reports a home that is already dropped.
+    /// Reports that `home` has been dropped. This field is declared last, so it is dropped last.
     _dropped: DropGuard,
 }
 
-/// A share of the node's home, which keeps the data directory locked. The mutex is held while the
-/// node starts.
+/// A shared reference to the node's home, which keeps the data directory locked. The mutex is held
+/// while the node starts.
 pub(crate) type SharedHome = Arc<Mutex<Startup>>;
 
 impl Startup {
-    /// Returns the first share of `home`. Dropping the last share cancels `dropped`.
+    /// Returns the first reference to `home`. Dropping the last reference cancels `dropped`.
     pub(super) fn shared(
         home: Box<dyn Home>,
         events: mpsc::Receiver<Event>,

@@ -1,8 +1,8 @@
 //! Stops a node in bounded time, even if its disk hangs or its runtime has ended.
 //!
-//! Everything that may use the node's [`Home`](super::Home) shares it: the host, a start in
-//! progress, the actor, and each snapshot. The last of them drops the home, which unlocks the data
-//! directory. The host can therefore let go at any time.
+//! The host, a start in progress, the actor and each snapshot hold a reference to the node's
+//! [`Home`](super::Home). The last of them drops the home, which unlocks the data directory. The
+//! host can therefore drop its own reference at any time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -78,12 +78,12 @@ impl Host {
         self.has_stopped.store(true, Relaxed);
     }
 
-    /// Returns a share of the home, unless the node is closing its store.
+    /// Returns a reference to the home, unless the node is closing its store.
     pub(crate) fn home(&self) -> Option<SharedHome> {
         lock(&self.home).clone()
     }
 
-    /// Drops the host's shares of the store and the home, and tells the actor to end.
+    /// Drops the host's references to the store and the home, and tells the actor to end.
     pub(super) fn let_go(&self) {
         let home = lock(&self.home).take();
         let store = lock(&self.store).take();

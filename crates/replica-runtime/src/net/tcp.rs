@@ -132,13 +132,13 @@ pub struct TcpTransport {
     tasks: Arc<Mutex<JoinSet<()>>>,
 }
 
-/// Which nodes a transport accepts. The last two roles announce an address.
+/// Which nodes a transport accepts. `Open` and `Gossip` hold the address that this node announces.
 enum Role {
-    /// Only the listed ones.
+    /// The transport accepts only the listed nodes.
     Closed,
-    /// Also unlisted nodes with numbers.
+    /// The transport also accepts unlisted nodes with IDs up to `MAX_NODES`.
     Open(String),
-    /// Nodes with any IDs.
+    /// The transport accepts nodes with any ID.
     Gossip(String),
 }
 

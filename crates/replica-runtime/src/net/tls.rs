@@ -32,14 +32,14 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 pub(super) use peers::Identity;
 pub use peers::PeerTls;
 
-/// The least length of a shared secret.
+/// The minimum length of a shared secret in bytes.
 const MIN_SECRET_BYTES: usize = 32;
 
 /// An error in a TLS configuration. No message contains key material.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A shared secret could be guessed.
+    /// A shared secret is too short, and could be guessed.
     #[error(
         "a secret has {bytes} bytes, but needs at least {MIN_SECRET_BYTES} random ones; create one \
          with `openssl rand -hex 32`"
@@ -115,7 +115,7 @@ pub enum TlsError {
         /// The name that the certificate should carry.
         name: String,
     },
-    /// A node without a number has a certificate that does not identify every node.
+    /// A node with a random ID has a certificate that is not valid for all nodes of the cluster.
     #[error(
         "the certificate {certificate} is not valid for *.{cluster_name}.replicad, which a node \
          with a random ID needs; check the cluster name, or create one with \

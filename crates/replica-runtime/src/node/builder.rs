@@ -39,9 +39,9 @@ type StartTransport = Box<dyn FnOnce(Arc<dyn Handler>) -> io::Result<Arc<dyn Tra
 pub struct Builder {
     node: NodeId,
     peers: Vec<(NodeId, String)>,
-    /// The seeds of a node without a number.
+    /// The seeds of a node from `Node::gossip`, which has a random ID.
     seeds: Option<Vec<String>>,
-    /// A setting that such a node cannot have.
+    /// The name of a chosen setting that a node with a random ID cannot have.
     needs_number: Option<&'static str>,
     join: Option<Join>,
     advertise: Option<String>,

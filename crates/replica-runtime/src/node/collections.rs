@@ -37,7 +37,7 @@ const MAX_COLLECTIONS: usize = 64;
 /// The longest name of a collection or a member state, in bytes.
 const MAX_NAME_BYTES: usize = 128;
 
-/// The partitions of the store that belong to collections have this bit as their highest.
+/// The highest set bit in the ID of each store partition that belongs to a collection.
 const PARTITION_BIT: u32 = 1 << 28;
 
 /// The reason why a node could not open a collection or a member state. Nothing was changed.
@@ -99,20 +99,20 @@ pub(super) struct Collection {
     writers: Arc<Writers>,
 }
 
-/// What all handles of a node share besides its host: its collections and its member state.
+/// The collections and the member state, which all handles of a node share.
 pub(crate) struct Collections {
     /// The settings and the identity of the node's unnamed collection.
     config: Config,
     pub(super) identity: Identity,
     pub(super) disk: OnceLock<DiskShares>,
     open: Mutex<Arc<[Arc<Collection>]>>,
-    /// Locked while a collection opens.
+    /// The lock that lets only one collection open at a time.
     turn: Arc<tokio::sync::Mutex<()>>,
     pub(super) states: Mutex<BTreeMap<String, Bytes>>,
 }
 
 impl Collection {
-    /// Returns the events that this node has for all keys.
+    /// Returns the part of the collection's causal context that is common to all keys.
     pub(super) fn events(&self) -> CausalContext {
         self.keys.knowledge().base().clone()
     }
@@ -141,7 +141,8 @@ impl Collections {
         open.iter().find(|it| bytes.starts_with(&it.stamp)).cloned()
     }
 
-    /// Returns what this node tells the other members about itself.
+    /// Returns this node's *profile*: the collections and member states that it reports to the
+    /// other members.
     pub(super) fn profile(&self) -> members::Profile {
         let describe = |it: &Arc<Collection>| {
             let opened = members::Collection {
@@ -167,8 +168,8 @@ impl Collections {
     }
 }
 
-/// Returns a member that has the collection `name` with another type, and that type, unless some other
-/// member than `own` has it with `value_type`.
+/// Returns a member that has the collection `name` with another type than `value_type`, and that
+/// type. Returns `None` if any member but `own` has the collection with `value_type`.
 pub(super) fn find_other_type<'p>(
     profiles: &'p BTreeMap<NodeId, Arc<members::Profile>>,
     own: NodeId,

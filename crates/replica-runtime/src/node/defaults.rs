@@ -14,18 +14,20 @@ pub(super) struct Defaults {
 }
 
 impl Defaults {
-    /// Stands for a peer, which does not say what it has left at its default.
+    /// The defaults to assume for a peer, which does not report which settings it has left
+    /// unchanged.
     pub(super) const ALL: Self = Self {
         partitions: true,
         quorums: true,
     };
 
-    /// Returns the terms `own`, with the values of `cluster` in place of these defaults.
+    /// Returns the settings `own`, in which each default is replaced by the value in `cluster`.
     pub(super) fn yield_to(self, mut own: StoreTerms, cluster: &StoreTerms) -> StoreTerms {
         if self.partitions {
             own.partitions = cluster.partitions;
         }
-        // Other quorums were chosen on purpose, and a node that lacks that choice must be refused.
+        // Only the former default quorums are adopted. Any other quorums were chosen on purpose, so
+        // a node that is not configured with them must be refused.
         let replicas = own.replication_factor;
         let half = replicas.div_ceil(2);
         let stored_default = (half, (replicas + 1).saturating_sub(half));

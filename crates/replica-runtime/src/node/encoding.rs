@@ -28,7 +28,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, Error> {
 
 fn from_cbor<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     ciborium::from_reader(bytes).map_err(|error| match error {
-        // The library displays its errors in their debug form.
+        // `ciborium` displays its errors in their debug form.
         ciborium::de::Error::Semantic(_, message) => message,
         other => other.to_string(),
     })

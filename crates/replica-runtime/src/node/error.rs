@@ -211,10 +211,10 @@ pub enum StartError {
     /// A seed is no `host:port` address.
     #[error("the seed {0:?} must be a host and a port, such as \"registry:7946\"")]
     InvalidSeed(String),
-    /// A node from [`Node::gossip`](super::Node::gossip) has a setting that needs a number.
+    /// A node from [`Node::gossip`](super::Node::gossip) has a setting that needs numbered nodes.
     #[error("{0} needs a node with a number: start it with `Node::builder`")]
     NeedsNumber(&'static str),
-    /// Strangers could reach the node.
+    /// The node would accept unauthenticated connections from other machines.
     #[error(
         "anyone who can reach {0} could read and change the data: call `secret` or `tls`, or \
          accept the risk with `insecure`"
@@ -232,7 +232,7 @@ pub enum StartError {
          `cluster_name`; an existing cluster that never had one is named \"replica\""
     )]
     NoClusterName(SocketAddr),
-    /// A node with quorums has no place for its data.
+    /// A node with quorums has no data directory or storage, and `in_memory` was not called.
     #[error(
         "the cluster would lose all data once all its nodes stop: call `data_dir` or `storage`, or \
          accept that with `in_memory`"

@@ -53,7 +53,8 @@ pub struct MemberEvents {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Roster {
     pub(super) addresses: BTreeMap<NodeId, Option<String>>,
-    /// The former members that are known to have left. `None` says that all have.
+    /// The former members that are known to have left, as opposed to failed. `None` means that all
+    /// former members have left.
     pub(super) departed: Option<BTreeSet<NodeId>>,
 }
 

@@ -1,4 +1,5 @@
-//! The peers whose latest frame did not fit this node.
+//! The peers whose latest frame showed another value type, cluster or other settings than this
+//! node's.
 
 use replica::NodeId;
 use std::collections::BTreeMap;
@@ -11,7 +12,8 @@ use crate::system::lock;
 #[derive(Default)]
 pub(super) struct Mismatches {
     peers: Mutex<BTreeMap<NodeId, Mismatch>>,
-    /// Spares every call and every message the lock while all peers fit. Written under the lock.
+    /// Whether `peers` has an entry. If it has none, calls and messages need not take the lock. The
+    /// flag is written under the lock.
     has_any: AtomicBool,
 }
 
@@ -28,7 +30,7 @@ impl Mismatches {
         lock(&self.peers).keys().copied().collect()
     }
 
-    /// Records why `peer` does not fit, and returns the previous cause.
+    /// Records how `peer` differs from this node, and returns the previous difference.
     pub(super) fn insert(&self, peer: NodeId, cause: Mismatch) -> Option<Mismatch> {
         let mut peers = lock(&self.peers);
         self.has_any.store(true, Relaxed);

@@ -38,13 +38,13 @@ use sharing::Sharing;
 /// The interval of heartbeats and retransmissions.
 const TICK: Duration = Duration::from_millis(250);
 
-/// How often a node tells its peers the time, if callers take timestamps from it.
+/// The interval at which a node sends its time to its peers, if callers take timestamps from it.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most queued events. Further events are dropped, and their senders repeat them.
 const MAX_EVENTS: usize = 1 << 12;
 
-/// How long a node that shuts down waits for the task to announce that.
+/// How long a node that shuts down waits for the notice task to announce the departure.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -70,25 +70,28 @@ pub(super) enum Event {
     Locate(NodeId, oneshot::Sender<String>),
     /// A seed's reply, and the milliseconds that it took.
     Seed(Seed, u64),
-    /// The request to the seed at this position has ended, and why no address has replied.
+    /// The request to the seed at this index has ended. The error is set if none of the seed's
+    /// addresses has replied.
     SeedEnd(usize, Option<SeedError>),
     /// The seed with this name has refused the node for this reason.
     Refusal(String, String),
-    /// The node is about to shut down, and has no peer that stays.
+    /// The node is about to shut down, and must find a peer that keeps running and can take its
+    /// data.
     SeekStayer,
-    /// The node's collections or states have changed. The sender is dropped once its handles show that.
+    /// The node's collections or member states have changed. The task drops the sender once the
+    /// node's handles can read the change.
     Publish(oneshot::Sender<()>),
-    /// The node shuts down. The sender is dropped once that is announced.
+    /// The node is shutting down. The task drops the sender once it has announced the departure.
     Leave(oneshot::Sender<()>),
 }
 
-/// The profiles of the current members.
+/// The profile of each current member, which lists its collections and member states.
 pub(crate) type Profiles = Arc<BTreeMap<NodeId, Arc<members::Profile>>>;
 
 /// A handle to the task. It queues events until the task starts.
 pub(super) struct Notices {
     events: mpsc::Sender<Event>,
-    /// `None` once the task has started, or will never start.
+    /// The inputs of the task, or `None` once the task has started or will never start.
     unstarted: Mutex<Option<Unstarted>>,
     pub(super) rosters: Rosters,
     pub(super) clocks: Arc<PeerClocks>,
@@ -181,7 +184,8 @@ impl Notices {
         }
     }
 
-    /// Passes the node's collections and states on to the members, and waits until its handles show them.
+    /// Passes the node's collections and member states on to the members, and waits until the
+    /// node's own handles can read them.
     pub(super) async fn publish(&self) {
         let (done, published) = oneshot::channel();
         let _ended = self.events.send(Event::Publish(done)).await;
@@ -240,10 +244,10 @@ struct Task {
     feeds: Feeds,
     polls: Polls,
     gossip: Option<Gossip>,
-    /// The members, unless `gossip` publishes them.
+    /// The channel that publishes the members, or `None` if `gossip` publishes them.
     roster: Option<watch::Sender<Arc<Roster>>>,
     lookups: Vec<(NodeId, oneshot::Sender<String>)>,
-    /// `None` unless callers take timestamps from the nodes.
+    /// The peers' clocks, or `None` unless callers take timestamps from the nodes.
     clocks: Option<Arc<PeerClocks>>,
 }
 
@@ -369,7 +373,8 @@ impl Task {
         }
     }
 
-    /// Sends control frames, because a reading that waits behind data would seem to lag.
+    /// Sends this node's time to `peers`. It uses control frames, because a time that waited behind
+    /// data would make the clock seem slow.
     fn tell_time(&self, peers: impl IntoIterator<Item = NodeId>, asks: bool) {
         if self.clocks.is_some()
             && let Some(host) = self.outbox.host.upgrade()
@@ -382,7 +387,7 @@ impl Task {
         }
     }
 
-    /// Shows the members of the layout, or the founding nodes until there is one.
+    /// Publishes the members of the layout, or the founding nodes until there is a layout.
     fn publish_layout(&self, host: &Host) {
         let Some(sender) = &self.roster else {
             return;

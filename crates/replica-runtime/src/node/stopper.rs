@@ -16,7 +16,8 @@ use crate::host::{Host, LEAVE_INTERVAL};
 /// gossip member.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A shorter disk operation does not end a shutdown, however short the request timeout is.
+/// The minimum time for which a shutdown waits for one disk operation, however short the request
+/// timeout is.
 const MIN_STALL_LIMIT: Duration = Duration::from_secs(5);
 
 /// The reason why a node has stopped with writes that no other node may have.
@@ -113,7 +114,8 @@ impl Drop for Stopper {
 impl Running {
     async fn stop_when(self, requested: CancellationToken) {
         requested.cancelled().await;
-        // Gossip members stop dialling one that has left, so its last writes go first.
+        // Gossip members stop dialling a node that has left, so hand the data over before
+        // announcing the departure.
         let departure = match self.host.control() {
             Some(_) => self.hand_over().await,
             None => Departure::Done,
@@ -144,7 +146,8 @@ impl Running {
         }
     }
 
-    /// Returns the worst departure among the node's collections, and whether a peer expects a reply.
+    /// Announces the departure in each collection. Returns the least complete handover among them,
+    /// and whether a peer expects a reply.
     async fn announce_departure(&self) -> Option<(Departure, bool)> {
         let mut worst = (Departure::Done, false);
         for control in self.host.controls() {
@@ -154,15 +157,16 @@ impl Running {
         Some(worst)
     }
 
-    /// Dials further gossip members, and returns whether one of them may still turn out to stay.
-    /// `search` has the number of members, and until when it must change again.
+    /// Dials further gossip members, and returns whether the node may still find one that keeps
+    /// running. `search` holds the last number of members, and the time at which the search ends
+    /// unless that number changes.
     fn seeks_stayer(&self, search: &mut Option<(usize, Instant)>) -> bool {
         let members = self.notices.rosters.borrow().members().count();
         if search.is_none_or(|(before, _)| before != members) {
             self.notices.push(Event::SeekStayer);
             *search = Some((members, Instant::now() + LEAVE_TIMEOUT));
         }
-        // The collections learn of a new link only after the node's own keys.
+        // The named collections learn of a new link later than the unnamed one.
         let is_linked = |it: &&NodeId| {
             self.host.peers().contains(it)
                 || self.notices.standing.borrow().learned_peers.contains(it)
@@ -172,12 +176,13 @@ impl Running {
         may_find_one && search.is_some_and(|(_, until)| Instant::now() < until)
     }
 
-    /// Returns whether this is a gossip node that may still meet a cluster.
+    /// Returns whether this is a gossip node that has not synced, and so may still find its
+    /// cluster.
     fn is_joining(&self) -> bool {
         self.is_gossip && !self.notices.standing.borrow().has_synced
     }
 
-    /// Records the result of the shutdown, unless it has one.
+    /// Records the result of the shutdown, unless one is recorded already.
     fn note(&self, departure: Departure) {
         let node = self.host.node();
         let expects_peer = self.is_joining() && !self.notices.standing.borrow().is_only_seed;

@@ -19,7 +19,7 @@ use crate::system::Clock;
 /// The pause before the task tries again to read the keys.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The time between two looks at the node's clock.
+/// The interval at which the task checks the node's clock.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The current values of the keys with a prefix. See [`Node::watch`].
@@ -42,7 +42,7 @@ struct Shown<T> {
     deadline_ms: Option<u64>,
 }
 
-/// The task's end of a watch.
+/// The state of the task that keeps a watch current.
 struct Keeper<V: Readable> {
     engine: Arc<Engine<V::Policy>>,
     prefix: Bytes,

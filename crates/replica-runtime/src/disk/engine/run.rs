@@ -113,8 +113,9 @@ impl Engine {
         closed
     }
 
-    /// Records a clean shutdown, and moves the log into the tables. A record that decays while the
-    /// store is closed would lose every partition. On a full disk, the records stay.
+    /// Records a clean shutdown, and applies the log to the tables, because a log record that
+    /// became corrupt while the store is closed would lose every partition. On a full disk, the
+    /// records stay in the log.
     fn end_run(&self) -> Result<(), StorageError> {
         let log = self.running_log();
         log.sync()?;

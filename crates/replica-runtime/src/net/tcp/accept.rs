@@ -40,7 +40,7 @@ type Current = Arc<Mutex<BTreeMap<(NodeId, Lane), oneshot::Sender<()>>>>;
 struct Incoming {
     stream: Stream,
     lane: IncomingLane,
-    /// The ID under which this node has accepted the connection.
+    /// The ID that this node had when it accepted the connection.
     node: NodeId,
     cluster: Option<ClusterId>,
     identity: Option<Identity>,

@@ -10,8 +10,8 @@ pub(super) struct Addresses {
     configured: Option<String>,
     /// The address from the peer's latest handshake, and the boot ID of that process.
     pub(super) announced: Option<(String, u64)>,
-    /// The address at which the peer has replied as a seed. It may be a load balancer's, so it comes
-    /// last.
+    /// The address at which the peer has replied as a seed. It may belong to a load balancer, so it
+    /// is tried last.
     pub(super) asked: Option<String>,
     /// The address of the latest outgoing connection that completed its handshake.
     pub(super) working: Option<String>,

@@ -1,6 +1,7 @@
 //! Control frames, which travel backwards on the small lane that the peer has dialled.
 //!
-//! That direction carries no data, so they wait behind none, not even in the kernel.
+//! That direction carries no data, so control frames never wait behind data, not even in the
+//! kernel.
 
 use bytes::BytesMut;
 use replica::NodeId;
@@ -19,11 +20,12 @@ use super::stream::Stream;
 use crate::net::{Frame, Handler};
 use crate::system::lock;
 
-/// The largest control frame, and the most that wait. Others go with the data.
+/// The maximum size of a control frame, and the maximum number that can be queued. A frame beyond
+/// either limit is sent with the data.
 const MOST_BYTES: usize = 4 << 10;
 const MOST_FRAMES: usize = 4 << 10;
 
-/// The way back to a peer, while it has a small lane to this node.
+/// The queue of control frames for a peer. It exists while the peer has a small lane to this node.
 #[derive(Debug, Default)]
 pub(super) struct WayBack(Mutex<Option<mpsc::Sender<Frame>>>);
 
@@ -35,11 +37,11 @@ pub(super) struct Outgoing {
     batch: Batch,
 }
 
-/// What arrives on a dialled connection: control frames, and the replies to heartbeats.
+/// The frames that arrive on a dialled connection: control frames and replies to heartbeats.
 pub(super) struct Replies(Receiving);
 
 impl WayBack {
-    /// Lets a new connection of `lane` take over. The large lane gets no frames.
+    /// Directs further control frames to a new connection of `lane`, unless that is the large lane.
     pub(super) fn open(&self, lane: Lane) -> Outgoing {
         let (sender, queue) = mpsc::channel(MOST_FRAMES);
         let queue = (lane == Lane::Small).then(|| {
@@ -53,7 +55,7 @@ impl WayBack {
         }
     }
 
-    /// Ends the peer's small lane.
+    /// Drops the queue, which closes the small lane that the peer has dialled.
     pub(super) fn close(&self) {
         *lock(&self.0) = None;
     }
@@ -129,7 +131,7 @@ impl Outgoing {
 }
 
 impl Replies {
-    /// Starts with the bytes that followed the handshake.
+    /// Creates a reader whose buffer holds the bytes that followed the handshake.
     pub(super) fn new(buffer: BytesMut) -> Self {
         Self(Receiving::new(buffer, Lane::Small, MOST_BYTES))
     }

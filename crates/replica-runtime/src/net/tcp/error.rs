@@ -91,7 +91,7 @@ pub(super) enum LinkError {
 }
 
 impl LinkError {
-    /// Returns whether the other end runs, but does not accept this node or is not accepted.
+    /// Returns whether the other node is running, but one of the two nodes has rejected the other.
     pub(super) fn is_refusal(&self) -> bool {
         match self {
             // rustls reports a rejected certificate as invalid data.

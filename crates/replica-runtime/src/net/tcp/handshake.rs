@@ -57,9 +57,10 @@ pub(super) struct Hello {
 pub(super) enum Purpose {
     /// The sender wants a link, or an invitation.
     Own,
-    /// The sender only dials back. Otherwise each end would keep the link for the other's sake.
+    /// The sender only dials back a node that has dialled it. Without this distinction, each node
+    /// would keep the link open because the other does.
     Return,
-    /// The sender asks who the receiver is.
+    /// The sender contacts the receiver as a seed, and asks for its ID and address.
     Seed,
 }
 

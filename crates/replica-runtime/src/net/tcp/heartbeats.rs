@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use super::options::TransportTimeouts;
 use super::protocol::Lane;
 
-/// The number of peers whose heartbeats an idle node may cost, however many peers it has.
+/// An idle node sends no more heartbeats than this many peers would need at the full rate.
 const FULL_RATE_PEERS: usize = 8;
 
-/// A gossip node postpones its heartbeats as if it had at least so many peers. No request waits for
-/// its links, and their number changes often.
+/// A gossip node postpones its heartbeats as if it had at least this many peers. No request waits
+/// for a gossip link, and the number of links changes often.
 pub(super) const GOSSIP_PEERS: usize = 32;
 
 /// Returns how long a node with `peers` postpones each heartbeat of an idle lane, in milliseconds.
@@ -37,7 +37,7 @@ pub(super) struct Heartbeats {
     idle_delay: Duration,
     /// When the next heartbeat is due, unless the lane is idle.
     next: Instant,
-    /// When the peer's silence began, as far as it counts.
+    /// The start of the peer's silence, not counting the time by which heartbeats were postponed.
     silent_since: Instant,
     awaits_reply: bool,
     /// Whether the lane has written data since the last heartbeat.

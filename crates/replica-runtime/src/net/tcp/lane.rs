@@ -28,11 +28,12 @@ use crate::cluster::ClusterId;
 use crate::net::tls::Identity;
 use crate::system::lock;
 
-/// The most bytes that wait in the kernel. The others stay in the queue, where they can expire.
+/// The maximum number of unsent bytes in the kernel. Further frames stay in the queue, where they
+/// can expire.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES: u32 = 128 * 1024;
 
-/// A lane [may rest](Shared::may_rest) once it has had no data for so many times the peer timeout.
+/// A lane [may close its connection](Shared::may_rest) after this many peer timeouts without data.
 const QUIET_TIMEOUTS: u32 = 8;
 
 /// Why a healthy connection is closed.
@@ -100,7 +101,8 @@ pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), la
             connected = dialler.connect_when_wanted(!is_up) => connected,
         };
         if has_rested && lane == Lane::Small && connected.is_err() {
-            // The peer would go on taking this lane for one that rests.
+            // Close the peer's lane too, or the peer would keep assuming that this lane is closed
+            // only because it is unused.
             dialler.peer.way_back.close();
         }
         let ended = match connected {
@@ -215,10 +217,10 @@ impl Dialler {
             changed,
         );
         if self.shared.is_gossip {
-            // The handler must not remember the peer, which may never come back.
+            // Clear the peer's idle state in the handler, because the peer may never come back.
             self.set_busy();
         }
-        // A gossip node reports a member that it has learned only once that is down.
+        // For a learned member, a gossip node warns only once the member is declared down.
         let is_learned = self.shared.is_gossip && !self.shared.peers.configured.contains_key(&to);
         if is_new && peer.is_listed() && !is_learned {
             tracing::warn!(node = to.0, %error, "not connected");
@@ -227,8 +229,9 @@ impl Dialler {
         }
     }
 
-    /// Tries each of the peer's addresses, and returns the error of the first. Unless the lane is
-    /// still up, it `may_wait` until the peer is wanted.
+    /// Tries each of the peer's addresses, and returns the first address's error if all fail. If no
+    /// link to the peer is wanted, this waits for that to change if `may_wait` is set, and fails
+    /// otherwise.
     async fn connect_when_wanted(&mut self, may_wait: bool) -> Result<Stream, LinkError> {
         while !self.shared.wants(&self.peer) {
             if !may_wait || self.peer.is_retired() {

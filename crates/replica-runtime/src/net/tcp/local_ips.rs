@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// The most local addresses, and the most remote ones for each of them.
+/// The maximum number of local addresses, and of remote addresses for each local one.
 const MAX_IPS: usize = 64;
 
 /// The local ends of the connections with other nodes. A host can have addresses that only some
@@ -41,10 +41,11 @@ impl LocalIps {
         most.map(|(ip, _)| *ip)
     }
 
-    /// Returns the address of the default route if a node has reached it, or else the one that
-    /// most nodes use.
+    /// Returns the address of the default route if another node has connected to it, or else the
+    /// address that most nodes use.
     ///
-    /// Until the node has accepted a connection, it may be behind NAT or listen in the other family.
+    /// An address counts only once this node has accepted a connection in its IP family. Until
+    /// then, this node may be behind NAT, or listen only in the other family.
     pub(super) fn best(&self) -> Option<IpAddr> {
         let listens_like = |ip: &IpAddr| {
             let mut accepting = self.0.iter().filter(|(_, usage)| usage.has_accepted);
@@ -60,7 +61,8 @@ impl LocalIps {
     }
 }
 
-/// Asks the routing table for an address that is reserved for documentation. Nothing is sent.
+/// Returns whether `local` is the source address of the default route. This looks up the route to
+/// an address that is reserved for documentation, and sends nothing.
 fn is_default_route(local: IpAddr) -> bool {
     let (any, far): (IpAddr, IpAddr) = if local.is_ipv4() {
         (Ipv4Addr::UNSPECIFIED.into(), [192, 0, 2, 1].into())

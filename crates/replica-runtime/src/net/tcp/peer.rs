@@ -28,7 +28,8 @@ pub(super) struct Peer {
     pub(super) counters: PeerCounters,
     lanes: [LaneOfPeer; 2],
     pub(super) way_back: WayBack,
-    /// Tells the lanes that rest to connect again, or to find that they cannot.
+    /// Tells the lanes that are closed while unused (*resting*) to reconnect, so that they notice a
+    /// failure.
     pub(super) rouse: watch::Sender<()>,
     link: Mutex<Link>,
     greetings: Mutex<Greetings>,
@@ -44,19 +45,21 @@ struct LaneOfPeer {
 
 #[derive(Debug, Default)]
 struct Link {
-    /// Whether this node has connected each lane, or lets it rest.
+    /// Whether each outgoing lane is connected, or is closed only because it is unused.
     up: [bool; 2],
     /// The number of incoming connections on each lane. A new one may arrive before the old one
     /// ends.
     incoming: [usize; 2],
-    /// Whether each incoming lane may rest, so that its end says nothing about the peer.
+    /// Whether the peer may close each incoming lane while it is unused. The end of such a
+    /// connection is no sign of a failure.
     ///
-    /// That holds until a small lane that stays breaks. The peer then sees that lane end or come anew, and
-    /// connects the lanes that rest.
+    /// The flags are cleared if the small lane that must stay open breaks. The peer then sees that
+    /// lane end or reconnect, and reconnects its unused lanes.
     may_rest: [bool; 2],
-    /// Whether the peer has ever connected a small lane that stays.
+    /// Whether the peer has ever connected a small lane that must stay open.
     has_stayed: bool,
-    /// The number of connections that the peer has opened for its own sake, and not only in return.
+    /// The number of connections that the peer has opened because it wants a link, and not only to
+    /// dial back.
     wanted: usize,
     /// Whether the peer has left the table. A new entry may then have the same ID.
     is_retired: bool,
@@ -129,7 +132,8 @@ impl Peer {
         lock(&self.link).is_retired
     }
 
-    /// Ends the lanes of a peer that is neither listed nor connected. Returns whether it was so.
+    /// Retires a peer that is neither listed nor connected, which ends its lanes. Returns whether
+    /// the peer is retired.
     pub(super) fn retire_if_unused(&self) -> bool {
         let mut link = lock(&self.link);
         link.is_retired = !self.is_listed() && link.up == [false; 2] && link.incoming == [0; 2];
@@ -189,8 +193,9 @@ impl Peer {
         self.change(set, changed);
     }
 
-    /// Records that an outgoing lane is down, which may be one that `stays` while others rest. Calls
-    /// `changed` if the peer has become unreachable. Returns whether the error differs from the previous one.
+    /// Records that an outgoing lane is down. `stays` is whether that lane must stay open while
+    /// unused. Calls `changed` if the peer has become unreachable. Returns whether the error
+    /// differs from the previous one.
     pub(super) fn lane_is_down(
         &self,
         (lane, stays): (Lane, bool),
@@ -272,7 +277,8 @@ impl Peer {
         lock(&self.link).is_reachable()
     }
 
-    /// `own_address` is where the peer looks for this node, if the user has not chosen that.
+    /// Returns why the peer is unreachable, if that is known. `own_address` is the address at which
+    /// the peer dials this node, unless the user has chosen that address.
     pub(super) fn trouble(&self, own_address: Option<String>) -> Option<String> {
         let at = own_address.map_or_else(String::new, |it| format!(" at {it}"));
         let link = lock(&self.link);
@@ -290,7 +296,8 @@ impl Link {
         self.up == [true; 2] && has_come(0) && has_come(1) && !self.is_retired
     }
 
-    /// Returns whether the small lane that this node has dialled stands for the peer's own.
+    /// Returns whether the peer may close its unused small lane, while this node's small lane is up
+    /// and shows that the peer runs.
     const fn is_resting(&self) -> bool {
         self.may_rest[Lane::Small as usize] && self.up[Lane::Small as usize]
     }

@@ -17,16 +17,16 @@ use super::shared::Shared;
 use super::stream::connect_to_one;
 use crate::cluster::Seed;
 
-/// What a gossip node needs from its TCP transport besides links.
+/// The functions of the TCP transport with which a gossip node contacts seeds and changes its ID.
 #[derive(Clone)]
 pub(crate) struct Finder(pub(super) Arc<Shared>);
 
-/// Why a seed has named no node.
+/// The reason why a request to a seed has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SeedError {
     /// The seed may not have started yet, or may be gone.
     Unreachable(String),
-    /// The seed runs, but does not fit this node.
+    /// The seed is running, but it and this node do not accept each other.
     Refused(String),
 }
 
@@ -57,7 +57,8 @@ impl Finder {
         let reply = time::timeout(times.handshake, joining::exchange(tcp, options, &hello)).await;
         let reply = reply.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))?;
         let seed = decode_reply(&reply)?;
-        // Behind NAT, the seed names an address that this node cannot reach.
+        // Remember the dialled address, because a seed behind NAT advertises an address that this
+        // node cannot reach.
         if seed.node != shared.node()
             && seed.twin.is_none()
             && let Some(peer) = shared.peer_or_new(seed.node)

@@ -24,9 +24,9 @@ use crate::system::lock;
 /// The state that all tasks share.
 pub(super) struct Shared {
     pub(super) options: TransportOptions,
-    /// This node's ID. It differs from that in `options` if another process had the same.
+    /// This node's ID. It differs from the ID in `options` after a collision with another process.
     pub(super) node: watch::Sender<NodeId>,
-    /// Whether the peers are the few and changing links of a gossip node, with any IDs.
+    /// Whether this is a gossip node, whose few peers change often and can have any IDs.
     pub(super) is_gossip: bool,
     pub(super) handler: Arc<dyn Handler>,
     pub(super) resolver: Resolver,
@@ -61,16 +61,17 @@ impl Shared {
     }
 
     /// Returns whether to keep connections with `peer`. An unlisted node is dialled only while it
-    /// keeps connections open for its own sake.
+    /// has connections that it did not open merely to dial back.
     pub(super) fn wants(&self, peer: &Peer) -> bool {
         peer.is_listed() || self.own_address.is_some() && peer.wants_link()
     }
 
     /// Returns whether a lane `from` one node `to` another may close while it has no data.
     ///
-    /// Only a node with many peers does that, and it then asks for an idle delay too. The small lane of
-    /// the lower ID stays, and its heartbeats show both ends that the other runs. A gossip link keeps
-    /// both small lanes, because they say which end wants it.
+    /// Only a node with many peers closes lanes, and such a node also requests an idle delay. The
+    /// small lane that the lower ID has dialled stays open, and its heartbeats show each node that
+    /// the other runs. A gossip link keeps both small lanes open, because they show which node
+    /// wants the link.
     pub(super) fn may_rest(
         &self,
         lane: Lane,

@@ -11,8 +11,9 @@ use crate::system::lock;
 
 /// The peers that a transport dials, or has heard of.
 ///
-/// A peer with a number stays for good, because callers borrow its counters. Its lanes are idle
-/// while it is not wanted. The random IDs of gossip nodes are too many for that.
+/// A peer with an ID up to `MAX_NODES` is never removed, because callers borrow its counters. Its
+/// lanes are idle while no link is wanted. Gossip peers with random IDs are too many to keep, and
+/// are removed when unused.
 pub(super) struct Peers {
     pub(super) configured: BTreeMap<NodeId, Arc<Peer>>,
     /// One slot for each ID up to [`MAX_NODES`].
@@ -62,7 +63,7 @@ impl Peers {
         (peer, is_new)
     }
 
-    /// Iterates over the peers that stay for good.
+    /// Iterates over the numbered peers, which are never removed.
     pub(super) fn permanent(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
         let numbered = (1..).map(NodeId).zip(&self.numbered);
         let numbered = numbered.filter_map(|(node, slot)| Some((node, &**slot.get()?)));

@@ -36,7 +36,7 @@ struct Loaded {
     /// Why a peer with the same trust settings would reject this node's certificate.
     objection: Option<String>,
     is_for_servers: bool,
-    /// Whether the certificate follows from a shared secret.
+    /// Whether the certificate was derived from a shared secret.
     is_derived: bool,
 }
 
@@ -171,7 +171,7 @@ impl PeerTls {
         Ok((stream, identity))
     }
 
-    /// Names the likely cause of a failed handshake to a user who has never seen a certificate.
+    /// Adds the likely cause to a handshake error, for a user who has configured only a secret.
     fn explain(&self, error: io::Error) -> io::Error {
         if self.loaded().is_derived && error.kind() == io::ErrorKind::InvalidData {
             let advice = "both nodes need the same secret and cluster name";

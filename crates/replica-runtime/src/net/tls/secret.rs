@@ -12,19 +12,20 @@ use tokio_rustls::rustls;
 
 use super::{Cause, MIN_SECRET_BYTES, PeerTls, TlsError, Trusted};
 
-/// What precedes the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
+/// The bytes that precede the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
 impl PeerTls {
-    /// Returns the settings of a node that proves `secret`, and also accepts the peers that prove one of
-    /// `others`.
+    /// Returns the TLS settings of a node that authenticates with `secret`, and also accepts peers
+    /// that authenticate with one of `others`.
     pub(crate) fn from_secrets(
         secret: &[u8],
         others: &[Vec<u8>],
         cluster_name: &str,
     ) -> Result<Self, TlsError> {
         let all = std::iter::once(secret).chain(others.iter().map(Vec::as_slice));
-        // A secret from a file usually ends with a newline, and the same one from a variable does not.
+        // A secret from a file usually ends with a newline, but the same secret from an environment
+        // variable does not.
         let all: Vec<&[u8]> = all
             .map(|it| str::from_utf8(it).map_or(it, |text| text.trim_ascii().as_bytes()))
             .collect();
@@ -38,7 +39,7 @@ impl PeerTls {
     }
 }
 
-/// The first of `secrets` signs this node's certificate.
+/// Derives a certificate authority from each secret. The first one signs this node's certificate.
 fn derive(secrets: &[&[u8]], cluster_name: &str) -> Result<PeerTls, Cause> {
     if ServerName::try_from(format!("node.{cluster_name}.replicad")).is_err() {
         return Err("the name may have only ASCII letters, digits, '-', '_' and '.'".into());

@@ -5,7 +5,8 @@ use replica::{ClockKind, Config};
 use super::Builder;
 
 const CAUSAL_REPLICAS: u32 = 3;
-/// Stands for a read quorum that follows the write quorum, unless the application sets it.
+/// The placeholder for a read quorum that the application has not set, and that is derived from the
+/// write quorum.
 pub(super) const UNSET_QUORUM: u32 = 0;
 pub(super) const GOSSIP_FANOUT: u32 = 5;
 

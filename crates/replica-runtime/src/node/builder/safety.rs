@@ -1,4 +1,5 @@
-//! Refuses the settings that would let strangers in or lose data, unless the application accepts that.
+//! Refuses settings that would admit unauthenticated nodes or lose data, unless the application
+//! accepts that risk.
 
 use std::net::SocketAddr;
 
@@ -6,7 +7,7 @@ use super::Builder;
 use crate::node::StartError;
 use crate::node::place::Place;
 
-/// How a node keeps strangers out, and which risks the application has accepted.
+/// How a node authenticates its peers, and which risks the application has accepted.
 #[derive(Default)]
 pub(super) struct Safety {
     pub(super) secret: Option<Vec<u8>>,

@@ -1,6 +1,8 @@
-//! Holds back the probes of an idle collection, so that idle traffic does not grow with their number.
+//! Suppresses the anti-entropy probes of idle collections, so that idle traffic does not grow with
+//! the number of collections.
 //!
-//! One digest covers all collections that two nodes share. A difference in it wakes the collection.
+//! One digest covers all collections that two nodes share. If the digests differ, the affected
+//! collection sends its own probes again.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -10,7 +12,7 @@ use crate::system::lock;
 /// The sync intervals for which a collection sends its own probes after a change.
 const AWAKE_INTERVALS: u32 = 6;
 
-/// The digest in a collection's latest probe, and since when the collection is awake.
+/// The digest in a collection's latest probe, and when the collection last began to send probes.
 pub(in crate::node) struct Probes {
     latest: Mutex<(u128, Instant)>,
     awake_time: Duration,

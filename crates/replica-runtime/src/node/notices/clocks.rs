@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 
 use crate::system::{lock, now};
 
-/// How long a reading counts. It falls behind while this machine is suspended.
+/// How long a reading of a peer's clock is used. A reading falls behind while this machine is
+/// suspended.
 pub(super) const MAX_AGE: Duration = Duration::from_secs(30);
 
-/// Each clock is kept as its reading at `started`, which a step of this node's clock leaves alone.
+/// The latest readings of the peers' wall clocks. Each is stored as the peer's time at the instant
+/// `started`, so a jump of this node's wall clock does not affect it.
 pub(crate) struct PeerClocks {
     started: Instant,
     readings: Mutex<BTreeMap<NodeId, (u64, Instant)>>,
@@ -29,7 +31,7 @@ impl PeerClocks {
         }
     }
 
-    /// Records what the clock of `peer` shows now.
+    /// Records that the wall clock of `peer` reads `unix_ms` now.
     pub(super) fn record(&self, peer: NodeId, unix_ms: u64) {
         let elapsed_ms = now(self.started).elapsed_ms;
         let reading = (unix_ms.saturating_sub(elapsed_ms), Instant::now());
@@ -37,7 +39,7 @@ impl PeerClocks {
         self.expire(MAX_AGE);
     }
 
-    /// Forgets the readings that have reached `max_age`, and compares the others.
+    /// Forgets the readings that have reached `max_age`, and updates the median of the others.
     pub(super) fn expire(&self, max_age: Duration) {
         let mut readings = lock(&self.readings);
         readings.retain(|_, (_, received)| received.elapsed() < max_age);

@@ -1,4 +1,5 @@
-//! Drives a gossip node's [`Members`]: it connects them to the transport, the protocol and the handle.
+//! Drives a gossip node's [`Members`], and connects that state machine to the transport, the
+//! replication protocol and the node's handles.
 
 use crdt::causal::CausalContext;
 use replica::NodeId;
@@ -22,29 +23,30 @@ use crate::system::{milliseconds, random, unix_ms};
 /// The interval of [`Gossip::tick`].
 pub(super) const TICK: Duration = Duration::from_millis(TICK_MS);
 
-/// The ticks after which the transport gets an unchanged list of peers again. It then frees those
-/// whose connections have closed.
+/// The number of ticks after which the transport gets the list of peers again, even if it is
+/// unchanged. The transport then frees the peers whose connections have closed.
 const RELIST_TICKS: u64 = 50;
 
 /// The ticks between two comparisons of the collections with a peer's.
 const PROBE_TICKS: u64 = 5;
 
-/// The ticks in which another seed can accept a node that one has refused.
+/// The number of ticks for which a node waits for another seed to accept it after one has refused
+/// it.
 const REFUSAL_TICKS: u64 = 30;
 
-/// The ticks in which a link to a seed that replies must open.
+/// The number of ticks within which a link must open to a seed that replies.
 const LINK_TICKS: u64 = 150;
 
 /// The node's data, and what it knows about its peers' settings.
 pub(in crate::node) trait Local: Send + Sync {
-    /// Returns the events that the node has for all keys.
+    /// Returns the part of the node's causal context that is common to all keys.
     fn events(&self) -> CausalContext;
     fn mismatch(&self, peer: NodeId) -> Option<Mismatch>;
     /// Forgets the mismatches of the peers that are not `is_kept`.
     fn retain_mismatches(&self, is_kept: &dyn Fn(NodeId) -> bool);
 }
 
-/// What a gossip node's handle shows besides the members.
+/// The state of a gossip node that its handles can read, apart from the members.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::node) struct Standing {
     /// The ID that the node has taken instead of one that was in use.
@@ -66,7 +68,7 @@ pub(in crate::node) struct Standing {
     pub(in crate::node) obstacle: Option<(NodeId, String)>,
 }
 
-/// The channels through which the handles learn the standing, the members and their profiles.
+/// The channels through which the handles learn the node's state, the members and their profiles.
 type Shown = (
     watch::Sender<Standing>,
     watch::Sender<Arc<Roster>>,
@@ -86,16 +88,17 @@ pub(super) struct Gossip {
     local: Box<dyn Local>,
     control: Control,
     pub(super) sharing: Sharing,
-    /// The means to ask the seeds and to take another ID, on a node without a number.
+    /// The requests to the seeds, and the means to take another ID. A numbered node has neither.
     seeds: Option<Asking>,
     latest_seed: Option<NodeId>,
     refusal: Option<Refusal>,
     /// The latest other seed that has replied since the node last had a link, with the ticks of
     /// the first and the latest reply.
     replies: Option<(NodeId, u64, u64)>,
-    /// The ID that this node had before it met a twin.
+    /// The ID that this node had before it found another process with the same ID.
     given_up: Option<NodeId>,
-    /// What the transport was last told to dial, and what the handle was last told.
+    /// The peers that the transport was last told to dial. The next two fields are the revisions
+    /// that were last published to the handles.
     dialled: Vec<(NodeId, Option<String>)>,
     revision: Option<u64>,
     profile_revision: Option<u64>,
@@ -172,14 +175,15 @@ impl Gossip {
         self.publish(host);
     }
 
-    /// Brings the collections and this node's profile up to date, and shows the members' profiles.
+    /// Updates the collections' peers and this node's profile, and publishes the members' profiles.
     pub(super) fn share(&mut self, may_repeat: bool, outbox: &Outbox) {
         self.sharing.follow(&self.members, may_repeat, outbox);
         self.members.set_profile(self.sharing.collections.profile());
         self.publish_profiles();
     }
 
-    /// Shows the members first, because readers wait only for a change of the profiles.
+    /// Publishes the members and then their profiles. Readers wait only for a change of the
+    /// profiles, so the members must come first.
     fn publish_profiles(&mut self) {
         self.publish_roster();
         if self
@@ -278,7 +282,8 @@ impl Gossip {
         }
     }
 
-    /// Lets the replication protocol gossip with a linked peer. It always has the listed ones.
+    /// Tells the replication protocol to start or stop gossiping with `peer`. The protocol always
+    /// gossips with the configured peers.
     fn tell_protocol(&self, host: &Host, peer: NodeId, is_linked: bool) {
         if !host.peers().contains(&peer) {
             self.control.send(Signal::GossipPeer(peer, is_linked));
@@ -313,7 +318,8 @@ impl Gossip {
         }
     }
 
-    /// A node without a peer asks each seed every second, so silence ends a refusal.
+    /// Returns whether the recorded refusal has not been repeated recently. A node without a peer
+    /// asks each seed every second, so a refusal that still held would have been repeated.
     fn refusal_has_ended(&self) -> bool {
         (self.refusal.as_ref()).is_some_and(|it| self.ticks >= it.latest_tick + REFUSAL_TICKS)
     }
@@ -368,7 +374,7 @@ impl Gossip {
             return;
         }
         let members = self.members.members();
-        // An ID that this node has given up belongs to a node that has not failed.
+        // This node's previous ID counts as a member that has left, not as one that has failed.
         let roster = Arc::new(Roster {
             addresses: members.map(|(id, it)| (id, it.map(Into::into))).collect(),
             departed: Some(self.members.departed().chain(self.given_up).collect()),
@@ -392,7 +398,7 @@ fn describe_obstacle(host: &Host, own: NodeId, seed: NodeId) -> String {
     )
 }
 
-/// Returns an ID that is no number of a node.
+/// Returns a random ID above the range of numbered nodes.
 pub(in crate::node) fn random_id() -> NodeId {
     NodeId(MAX_NODES + 1 + (random() % u64::from(u32::MAX - MAX_NODES)) as u32)
 }

@@ -1,4 +1,5 @@
-//! Asks a gossip node's seeds who they are, whenever its `Members` say so.
+//! Asks a gossip node's seeds for their IDs and addresses, whenever the state machine `Members`
+//! requests that.
 
 use replica_proto::members::SeedRequest;
 use tokio::sync::mpsc;
@@ -9,7 +10,7 @@ use super::Event;
 use crate::net::tcp::{Finder, SeedError};
 use crate::system::random;
 
-/// The seeds of a node without a number.
+/// The seeds of a node from `Node::gossip`.
 pub(in crate::node) struct Seeds {
     /// Whether the node is known to be the first of its cluster.
     pub(in crate::node) is_founder: bool,
@@ -22,7 +23,7 @@ pub(super) struct Asking {
     pub(super) seeds: Seeds,
     events: mpsc::Sender<Event>,
     tasks: JoinSet<()>,
-    /// The latest failure of each name that was logged.
+    /// The latest logged failure of each seed.
     troubles: Vec<Option<SeedError>>,
 }
 
@@ -53,7 +54,8 @@ impl Asking {
         self.troubles.iter().any(Option::is_some)
     }
 
-    /// Logs a new kind of failure. A seed that is gone matters only to a node that is alone.
+    /// Logs a seed's failure if its kind has changed. An unreachable seed is logged only while the
+    /// node has no peer.
     pub(super) fn log(&mut self, index: usize, trouble: Option<SeedError>, is_alone: bool) {
         let kind = |error: &Option<SeedError>| error.as_ref().map(std::mem::discriminant);
         let seed = self.seeds.names[index].as_str();

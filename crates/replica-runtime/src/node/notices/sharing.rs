@@ -22,10 +22,11 @@ const FOUNDING_TIME: Duration = Duration::from_secs(1);
 /// A notice about the collections that two nodes share.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::node) enum Shared {
-    /// One digest of all of them. A receiver with another one replies with `Digests`.
+    /// One digest of all shared collections. A receiver whose digest differs replies with
+    /// `Digests`.
     Digest(u64),
     Digests(Vec<(Stamp, u64)>),
-    /// Asks which events of a collection the receiver has for all keys.
+    /// A request for the part of a collection's causal context that is common to all keys.
     AskEvents(Stamp),
     Events(Stamp, CausalContext),
 }
@@ -33,7 +34,8 @@ pub(in crate::node) enum Shared {
 pub(super) struct Sharing {
     pub(super) collections: Arc<Collections>,
     groups: BTreeMap<Stamp, Group>,
-    /// The revision of the profiles, the links and the number of collections that `groups` follows from.
+    /// The inputs from which `groups` was last computed: the revision of the profiles, the linked
+    /// peers and the number of collections.
     followed: Option<(u64, Vec<NodeId>, usize)>,
 }
 
@@ -43,7 +45,8 @@ struct Group {
     peers: BTreeSet<NodeId>,
     /// The peers that can supply the collection's data. `None` if no member has any.
     sources: Option<Vec<NodeId>>,
-    /// The first reply of each asked source, until the collection has synced.
+    /// The causal context that each queried source first replied with, until the collection has
+    /// synced.
     targets: BTreeMap<NodeId, Option<CausalContext>>,
     /// When the node first found no member with the collection.
     alone_since: Option<Instant>,
@@ -58,8 +61,8 @@ impl Sharing {
         }
     }
 
-    /// Tells each collection its peers, and lets it catch up with them. `may_repeat` allows requests that
-    /// have had no reply.
+    /// Tells each collection its peers, and lets it catch up with them. `may_repeat` allows
+    /// resending requests that have had no reply.
     pub(super) fn follow(&mut self, members: &Members, may_repeat: bool, outbox: &Outbox) {
         let all = self.collections.all();
         if all.is_empty() {
@@ -173,7 +176,8 @@ impl Group {
         }
         for &peer in peers.difference(&self.peers) {
             control.send(Signal::GossipPeer(peer, true));
-            // A peer that becomes reachable is asked for its entries at once.
+            // Toggle the peer's reachability, because the protocol fetches at once from a peer that
+            // becomes reachable.
             control.send(Signal::Reachable(peer, false));
             control.send(Signal::Reachable(peer, true));
             collection.probes.wake();
@@ -191,7 +195,8 @@ impl Group {
         self.peers = peers;
     }
 
-    /// Asks a source for its events, and records that the collection has synced once it has those of one.
+    /// Asks a source for its causal context, and marks the collection as synced once this node's
+    /// context includes that of any source.
     fn catch_up(
         &mut self,
         collection: &Collection,
