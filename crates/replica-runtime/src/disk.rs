@@ -1,7 +1,7 @@
 //! The data directory of a node: its settings, its errors, and restoring it from a snapshot.
 //!
-//! [`SyncPolicy`] determines how much a crash can lose. [`restore_snapshot`] creates a data directory
-//! from a [snapshot](crate::Node::snapshot).
+//! [`SyncPolicy`] determines how much a crash can lose. [`restore_snapshot`] creates a data
+//! directory from a [snapshot](crate::Node::snapshot).
 
 mod backend;
 mod changes;

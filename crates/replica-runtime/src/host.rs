@@ -237,7 +237,8 @@ impl Host {
         self.running.get().map(|(_, control)| control)
     }
 
-    /// Returns the handles of all event loops: the node's own, and those that were [added](Self::attach).
+    /// Returns the handles of all event loops: the node's own, and those that were
+    /// [added](Self::attach).
     pub(crate) fn controls(&self) -> Vec<Control> {
         lock(&self.links).actors().to_vec()
     }

@@ -1,7 +1,8 @@
 //! A durable, networked replica of your own CRDT.
 //!
-//! This crate runs the sans-IO protocol of the [`replica`] crate on tokio. It adds a TCP transport with
-//! optional mutual TLS, a checksummed disk store, cluster bootstrap, and an async handle: [`Node`].
+//! This crate runs the sans-IO protocol of the [`replica`] crate on tokio. It adds a TCP transport
+//! with optional mutual TLS, a checksummed disk store, cluster bootstrap, and an async handle:
+//! [`Node`].
 //!
 //! ```no_run
 //! use replica_runtime::Node;
@@ -19,7 +20,8 @@
 //!
 //! # Value types
 //!
-//! All keys of a cluster or a collection hold one type, and that type decides what concurrent writes do.
+//! All keys of a cluster or a collection hold one type, and that type decides what concurrent
+//! writes do.
 //!
 //! | Type | Concurrent writes | Write with |
 //! |---|---|---|

@@ -1,7 +1,7 @@
 //! Messages between nodes.
 //!
-//! A node sends frames through a [`Transport`], and the transport passes the frames that it receives
-//! to a [`Handler`]. The default transport is TCP, optionally with mutual [`tls`].
+//! A node sends frames through a [`Transport`], and the transport passes the frames that it
+//! receives to a [`Handler`]. The default transport is TCP, optionally with mutual [`tls`].
 
 #[cfg(feature = "certificates")]
 pub mod certificates;
@@ -34,8 +34,8 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// The transport MUST report each peer through [`Handler::reachable`]. A node treats a peer as down
 /// until then. A transport without connections reports all peers as reachable when it starts.
 ///
-/// A node relies on the order of frames to limit what it has in flight, so a transport should rarely
-/// reorder them. See [`Frame::follows_large_frames`] if large frames have their own channel.
+/// A node relies on the order of frames to limit what it has in flight, so a transport should
+/// rarely reorder them. See [`Frame::follows_large_frames`] if large frames have their own channel.
 ///
 /// [`testing::transport`](crate::testing::transport) tests an implementation.
 pub trait Transport: Send + Sync + 'static {
@@ -43,8 +43,8 @@ pub trait Transport: Send + Sync + 'static {
     fn send(&self, to: NodeId, frame: Frame);
 
     /// Returns whether only the cluster's nodes can send and read frames: because the transport
-    /// authenticates and encrypts, or stays within one process or machine. The default is `false`, and
-    /// a node then starts only with [`Builder::insecure`](crate::Builder::insecure).
+    /// authenticates and encrypts, or stays within one process or machine. The default is `false`,
+    /// and a node then starts only with [`Builder::insecure`](crate::Builder::insecure).
     fn is_secure(&self) -> bool {
         false
     }

@@ -35,9 +35,9 @@ pub struct Majority;
 /// The timestamped store: strings with timestamps that the caller supplies. Requests run at level
 /// `Sloppy`, at which other nodes stand in for unreachable replicas.
 ///
-/// Each key is on K = (N + 1) / 2 of the N founding nodes, unless you set the
-/// [replication factor](Builder::replication_factor). A write needs K / 2 + 1 nodes. A stored cluster
-/// keeps the quorums that it was created with; see [`Status::quorum_risk`](crate::Status::quorum_risk).
+/// Each key is on K = (N + 1) / 2 of the N founding nodes, unless you set the [replication
+/// factor](Builder::replication_factor). A write needs K / 2 + 1 nodes. A stored cluster keeps the
+/// quorums that it was created with; see [`Status::quorum_risk`](crate::Status::quorum_risk).
 ///
 /// For the read-optimised mode, [set](Builder::configure) `write_quorum` to K and `read_quorum`
 /// to 1. Requests then run at level `Quorum`, so one replica serves a read.

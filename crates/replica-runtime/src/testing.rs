@@ -86,13 +86,14 @@ impl<V: Value> Cluster<V> {
 
     /// Starts nodes with [`Node::gossip`], and waits until they have synced and list each other.
     ///
-    /// The methods of the cluster number them from 1, although their own [IDs](Node::id) are random.
+    /// The methods of the cluster number them from 1, although their own [IDs](Node::id) are
+    /// random.
     pub async fn gossip(nodes: u32) -> Self {
         Self::gossip_with(nodes, |_, builder| builder).await
     }
 
-    /// Starts a cluster like [`gossip`](Self::gossip). `configure` gets each node's number and builder,
-    /// every time that the node starts.
+    /// Starts a cluster like [`gossip`](Self::gossip). `configure` gets each node's number and
+    /// builder, every time that the node starts.
     pub async fn gossip_with(
         nodes: u32,
         configure: impl Fn(u32, Builder) -> Builder + Send + Sync + 'static,
@@ -165,10 +166,11 @@ impl<V: Value> Cluster<V> {
     }
 
     /// Waits until all running nodes serve, and the replicas of each key on them have seen the same
-    /// writes. Gossip nodes must also agree on their collections and member states, and list the same
-    /// members and no stopped node. A crashed node is listed for about ten seconds.
+    /// writes. Gossip nodes must also agree on their collections and member states, and list the
+    /// same members and no stopped node. A crashed node is listed for about ten seconds.
     ///
-    /// During a [partition](Self::partition), only the data of the nodes on the same side is compared.
+    /// During a [partition](Self::partition), only the data of the nodes on the same side is
+    /// compared.
     ///
     /// # Panics
     /// Panics if they still differ after `timeout`, for example because writes continue.

@@ -8,7 +8,8 @@ use super::options::StoreOwner;
 pub(super) const FORMAT: u32 = 3;
 
 /// The version while the store refers to a log. A program that would miss the commits in the log
-/// rejects this version. Version 4 has a log without [separate slots](LogState::has_separate_slots).
+/// rejects this version. Version 4 has a log without [separate
+/// slots](LogState::has_separate_slots).
 pub(super) const FORMAT_WITH_LOG: u32 = 5;
 
 /// The limits of a log's size, in bytes. The length of a record has 32 bits.

@@ -1,8 +1,8 @@
 //! The store of a node: a database file and its log.
 //!
 //! A [`Store`] commits one batch of changes, across all partitions of both keyspaces, atomically
-//! (group commit). [`PartitionStore`] exposes one partition as a [`replica::storage::Storage`], from which a
-//! node can be restored.
+//! (group commit). [`PartitionStore`] exposes one partition as a [`replica::storage::Storage`],
+//! from which a node can be restored.
 //!
 //! # Start-up state
 //!
@@ -22,9 +22,9 @@
 //!
 //! The store checks every page when it is opened, and every entry when it is read. An entry's
 //! checksum covers its key and value, and a scan also checks the number and order of entries.
-//! Corruption is reported as a distinct error. [`StoreFile`](super::StoreFile) then quarantines the file and builds a
-//! new store from the intact partitions. The other partitions recover as they do after any data
-//! loss.
+//! Corruption is reported as a distinct error. [`StoreFile`](super::StoreFile) then quarantines the
+//! file and builds a new store from the intact partitions. The other partitions recover as they do
+//! after any data loss.
 
 use redb::Database;
 use redb::backends::FileBackend;
@@ -106,8 +106,8 @@ impl Store {
         Ok(Self { engine })
     }
 
-    /// Opens a store on two custom backends instead of files: `medium` for its tables, and `log` for
-    /// its write-ahead log. The backends must hold a store or be empty.
+    /// Opens a store on two custom backends instead of files: `medium` for its tables, and `log`
+    /// for its write-ahead log. The backends must hold a store or be empty.
     ///
     /// `path` appears in errors, and selects the file system that [`has_room`](Self::has_room)
     /// checks.

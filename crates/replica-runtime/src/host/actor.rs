@@ -172,7 +172,8 @@ impl<M: Machine> Actor<M> {
     /// that the other tasks have queued in one batch. But whenever it blocks on the disk, tokio
     /// must move the worker thread's other tasks to another thread (`block_in_place`). If every
     /// commit blocks, those moves cost more than the avoided thread switches. A current-thread
-    /// runtime cannot move its tasks, so a store with a sync interval gets its own thread there too.
+    /// runtime cannot move its tasks, so a store with a sync interval gets its own thread there
+    /// too.
     ///
     /// # Errors
     /// Fails if the operating system cannot start a thread.

@@ -30,7 +30,8 @@ pub enum Signal {
     Reachable(NodeId, bool),
     /// The failure detector has started or stopped suspecting a peer.
     Suspected(NodeId, bool),
-    /// Finish recovery from fewer replicas than is safe. See [`replica::protocol::Node::handle_accept_loss`].
+    /// Finish recovery from fewer replicas than is safe. See
+    /// [`replica::protocol::Node::handle_accept_loss`].
     AcceptLoss,
     /// Raise the garbage-collection watermark. See [`replica::protocol::Node::handle_horizon`].
     RaiseHorizon(Timestamp),

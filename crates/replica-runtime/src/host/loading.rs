@@ -83,9 +83,9 @@ impl<'a> Source<'a> {
         self
     }
 
-    /// Creates the [`replica::protocol::Node`] of the keyspace `space` from the stored data. Use this for a
-    /// node's first or only keyspace, which manages the cluster's layout. For a second keyspace,
-    /// use [`follower`](Self::follower).
+    /// Creates the [`replica::protocol::Node`] of the keyspace `space` from the stored data. Use
+    /// this for a node's first or only keyspace, which manages the cluster's layout. For a second
+    /// keyspace, use [`follower`](Self::follower).
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.
@@ -100,8 +100,8 @@ impl<'a> Source<'a> {
         Node::open(config, start, stored, random(), self.now)
     }
 
-    /// Creates the [`replica::protocol::Node`] of a second keyspace from the stored data. It uses the layout
-    /// of `leader`, the first keyspace.
+    /// Creates the [`replica::protocol::Node`] of a second keyspace from the stored data. It uses
+    /// the layout of `leader`, the first keyspace.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.

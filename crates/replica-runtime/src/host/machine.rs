@@ -17,8 +17,8 @@ pub type Batches = Vec<(Space, PartitionId, WriteBatch)>;
 /// A resource that a request holds, such as a share of a memory budget. Dropping it releases it.
 pub type Permit = Box<dyn Send>;
 
-/// The state machine of a node process: one [`replica::protocol::Node`] for each of its one or two keyspaces,
-/// which share a store and a transport.
+/// The state machine of a node process: one [`replica::protocol::Node`] for each of its one or two
+/// keyspaces, which share a store and a transport.
 ///
 /// The state machine performs no I/O. It routes requests and messages to its keyspaces, and
 /// converts their results to [`Output`]s. The event loop ([`Actor`](super::Actor)) makes the state
@@ -55,16 +55,17 @@ pub trait Machine: Send + Sync + Sized + 'static {
     fn handle_message(&mut self, from: NodeId, message: Self::Message, admission: Admission);
 
     /// Returns whether a message may be processed ahead of the requests and messages that are
-    /// already queued. Return `true` for [`NodeMessage::Layout`](replica::protocol::NodeMessage::Layout), so
-    /// that heavy load cannot stall a layout change.
+    /// already queued. Return `true` for
+    /// [`NodeMessage::Layout`](replica::protocol::NodeMessage::Layout), so that heavy load cannot
+    /// stall a layout change.
     fn is_urgent(message: &Self::Message) -> bool {
         let _ = message;
         false
     }
 
-    /// Passes the first keyspace's layout to the second with [`replica::protocol::Node::lead`]. The event
-    /// loop calls this after every input. The default does nothing, which suits a node with one
-    /// keyspace.
+    /// Passes the first keyspace's layout to the second with [`replica::protocol::Node::lead`]. The
+    /// event loop calls this after every input. The default does nothing, which suits a node with
+    /// one keyspace.
     fn lead(&mut self, now: Now) {
         let _ = now;
     }
@@ -136,8 +137,8 @@ pub enum Flush {
     Optional,
 }
 
-/// One keyspace of a node, as the event loop sees it: the operations of a [`replica::protocol::Node`] that do
-/// not depend on its conflict resolution [`Policy`].
+/// One keyspace of a node, as the event loop sees it: the operations of a
+/// [`replica::protocol::Node`] that do not depend on its conflict resolution [`Policy`].
 pub trait Keyspace {
     /// Returns the node's configuration.
     fn config(&self) -> &Config;
@@ -206,7 +207,8 @@ pub trait Keyspace {
         None
     }
 
-    /// Starts to apply a plan, if the keyspace has a layout. See [`replica::protocol::Node::handle_plan`].
+    /// Starts to apply a plan, if the keyspace has a layout. See
+    /// [`replica::protocol::Node::handle_plan`].
     fn handle_plan(&mut self, id: RequestId, plan: Plan, now: Now) {
         let _ = (id, plan, now);
     }

@@ -38,8 +38,8 @@ impl Host {
             .await;
     }
 
-    /// Stops the node like [`stop`](Self::stop), with the given limit on one disk operation. Without a
-    /// `timeout`, it does not wait for its peers.
+    /// Stops the node like [`stop`](Self::stop), with the given limit on one disk operation.
+    /// Without a `timeout`, it does not wait for its peers.
     pub(crate) async fn stop_within(&self, timeout: Option<Duration>, stall_limit: Duration) {
         self.stopping.cancel();
         let _turn = self.stop_turn.lock().await;

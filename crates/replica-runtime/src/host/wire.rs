@@ -44,11 +44,12 @@ pub trait WireFormat: Serialize + DeserializeOwned {
     /// Returns the approximate bytes of the message's entries. See [`weight`].
     fn weight(&self) -> usize;
 
-    /// Visits the values of at least `min_bytes`, in encoding order. See [`replica::protocol::visit_values`].
+    /// Visits the values of at least `min_bytes`, in encoding order. See
+    /// [`replica::protocol::visit_values`].
     fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes));
 
-    /// Replaces each value with the result of `map`, and returns whether the message is still valid.
-    /// See [`replica::protocol::map_values`].
+    /// Replaces each value with the result of `map`, and returns whether the message is still
+    /// valid. See [`replica::protocol::map_values`].
     fn map_values(&mut self, map: &mut dyn FnMut(Bytes) -> Bytes) -> bool;
 
     /// Returns the [`NodeMessage::follows_large_messages`] of the protocol message, which becomes

@@ -15,18 +15,17 @@
 //! The two connections are called *lanes*. Frames below [`TransportLimits::large_frame_bytes`] use
 //! the small lane, and all others use the large lane, so a 1 MiB value never delays a small
 //! message. The tasks of the large lane yield to other tasks after each read or write. Messages on
-//! different lanes can overtake each other. A peer is *reachable* while all four connections are
-//! up or [rest](#large-clusters): the two lanes that this node dialled carry its messages, and the two that the peer dialled
-//! carry the replies.
+//! different lanes can overtake each other. A peer is *reachable* while all four connections are up
+//! or [rest](#large-clusters): the two lanes that this node dialled carry its messages, and the two
+//! that the peer dialled carry the replies.
 //!
 //! # Frames
 //!
 //! A frame is a four-byte big-endian length followed by that many bytes. An empty frame is a
-//! heartbeat. The receiver replies with a heartbeat. On a slow link heartbeats wait behind data, so the
-//! receiver also replies once per heartbeat interval while any bytes arrive.
-//! A peer that neither replies nor accepts pending bytes
-//! becomes unreachable after [`TransportTimeouts::dead`]. Its connections are then closed and
-//! redialled.
+//! heartbeat. The receiver replies with a heartbeat. On a slow link heartbeats wait behind data, so
+//! the receiver also replies once per heartbeat interval while any bytes arrive. A peer that
+//! neither replies nor accepts pending bytes becomes unreachable after [`TransportTimeouts::dead`].
+//! Its connections are then closed and redialled.
 //!
 //! # Large clusters
 //!
@@ -38,8 +37,8 @@
 //! much more silence. A node redials when the delay changes with its list of peers.
 //!
 //! Such a node also lets a lane *rest* that has had no data for eight times
-//! [`TransportTimeouts::dead`]. The lane closes its connection, counts as up, and connects again for
-//! its next frame. Only the small lane of the lower ID never rests. A peer thus takes four file
+//! [`TransportTimeouts::dead`]. The lane closes its connection, counts as up, and connects again
+//! for its next frame. Only the small lane of the lower ID never rests. A peer thus takes four file
 //! descriptors while data flows, and one otherwise. A gossip node rests only its large lanes, in a
 //! cluster of any size.
 //!
@@ -65,7 +64,8 @@
 //! are being written. A frame for a full queue or a disconnected lane is dropped and counted in
 //! [`PeerCounters`]. A disconnected lane queues nothing, so a returning peer receives no stale
 //! messages. A frame that [expires](Frame::expires_at) in its queue is dropped too. On Linux, the
-//! kernel holds only 128 KiB of a lane's unsent bytes, so that most frames wait where they can expire.
+//! kernel holds only 128 KiB of a lane's unsent bytes, so that most frames wait where they can
+//! expire.
 
 mod accept;
 mod addresses;

@@ -23,14 +23,15 @@ use crate::system::Clock;
 type Configure = Box<dyn FnOnce(&mut Config) + Send>;
 type StartTransport = Box<dyn FnOnce(Arc<dyn Handler>) -> io::Result<Arc<dyn Transport>> + Send>;
 
-/// Configures and starts a [`Node`](super::Node). Created by [`Node::builder`](super::Node::builder),
-/// or by [`Node::gossip`](super::Node::gossip) for a node without a number.
+/// Configures and starts a [`Node`](super::Node). Created by
+/// [`Node::builder`](super::Node::builder), or by [`Node::gossip`](super::Node::gossip) for a node
+/// without a number.
 ///
-/// By default every node stores every key, and requests use majority quorums. All nodes of a cluster
-/// need the same value type, cluster name and clock.
+/// By default every node stores every key, and requests use majority quorums. All nodes of a
+/// cluster need the same value type, cluster name and clock.
 ///
-/// A node with quorums needs a [`data_dir`](Self::data_dir). A node that listens beyond loopback needs
-/// a [`cluster_name`](Self::cluster_name), and a `secret` or [`tls`](Self::tls).
+/// A node with quorums needs a [`data_dir`](Self::data_dir). A node that listens beyond loopback
+/// needs a [`cluster_name`](Self::cluster_name), and a `secret` or [`tls`](Self::tls).
 ///
 /// The *founding nodes* of a cluster list each other as [`peers`](Self::peers), and need the same
 /// replication settings. The cluster forms by itself once all of them are connected. After that, a
@@ -213,9 +214,10 @@ impl Builder {
 
     /// Lets only the nodes that know `secret` connect, and encrypts their connections.
     ///
-    /// The secret needs at least 32 random bytes, such as the output of `openssl rand -hex 32`. Anyone
-    /// who reaches the port can test guesses offline, so do not use a password. Whitespace around text is
-    /// ignored. The nodes use mutual TLS, with certificates that they derive from the secret.
+    /// The secret needs at least 32 random bytes, such as the output of `openssl rand -hex 32`.
+    /// Anyone who reaches the port can test guesses offline, so do not use a password. Whitespace
+    /// around text is ignored. The nodes use mutual TLS, with certificates that they derive from
+    /// the secret.
     #[cfg(feature = "certificates")]
     pub fn secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.safety.secret = Some(secret.as_ref().to_vec());
@@ -224,8 +226,9 @@ impl Builder {
 
     /// Also accepts the peers whose [`secret`](Self::secret) is this one.
     ///
-    /// To change the secret while the cluster serves, restart the nodes one at a time, in three rounds:
-    /// accept the new secret; then use the new one and accept the old; then drop the old one.
+    /// To change the secret while the cluster serves, restart the nodes one at a time, in three
+    /// rounds: accept the new secret; then use the new one and accept the old; then drop the old
+    /// one.
     #[cfg(feature = "certificates")]
     pub fn accept_secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.safety.accepted_secrets.push(secret.as_ref().to_vec());
@@ -245,8 +248,9 @@ impl Builder {
         self
     }
 
-    /// Sets the cluster's name. Over TCP, a node rejects peers with another name, and the name is part of
-    /// each node's certificate. Only a node on loopback may do without, and then uses `replica`.
+    /// Sets the cluster's name. Over TCP, a node rejects peers with another name, and the name is
+    /// part of each node's certificate. Only a node on loopback may do without, and then uses
+    /// `replica`.
     pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
         self.cluster_name = name.into();
         self.safety.is_named = true;
@@ -255,9 +259,9 @@ impl Builder {
 
     /// Uses your own transport instead of TCP, to reach the nodes with the IDs in `peers`.
     ///
-    /// `start` gets the handler to which the transport passes its events. The addresses of this builder
-    /// are not used. The transport must be [secure](Transport::is_secure) by itself, so it cannot be combined
-    /// with a `secret` or `tls`.
+    /// `start` gets the handler to which the transport passes its events. The addresses of this
+    /// builder are not used. The transport must be [secure](Transport::is_secure) by itself, so it
+    /// cannot be combined with a `secret` or `tls`.
     pub fn transport<T: Transport>(
         mut self,
         peers: impl IntoIterator<Item = u32>,
@@ -287,12 +291,13 @@ impl Builder {
         self
     }
 
-    /// Replicates by gossip, with `fanout` random peers in each round. Requests then complete locally.
+    /// Replicates by gossip, with `fanout` random peers in each round. Requests then complete
+    /// locally.
     ///
-    /// A node serves as soon as it starts, and [`peers`](Self::peers) needs to list only some nodes.
-    /// It keeps links to those, and to about eight other [members](super::Node::members). The IDs can
-    /// be any distinct numbers from 1 to [`MAX_NODES`](replica::api::MAX_NODES). A node from
-    /// [`Node::gossip`](super::Node::gossip) needs none, and has a fanout of 5 by default.
+    /// A node serves as soon as it starts, and [`peers`](Self::peers) needs to list only some
+    /// nodes. It keeps links to those, and to about eight other [members](super::Node::members).
+    /// The IDs can be any distinct numbers from 1 to [`MAX_NODES`](replica::api::MAX_NODES). A node
+    /// from [`Node::gossip`](super::Node::gossip) needs none, and has a fanout of 5 by default.
     pub const fn gossip(mut self, fanout: u32) -> Self {
         self.fanout = Some(fanout);
         self
@@ -310,13 +315,14 @@ impl Builder {
 
     /// Sets the age from which tombstones are purged. Set it on every node.
     ///
-    /// **Under gossip,** this is the grace period after which a node removes deleted keys and expired
-    /// values, in all its collections. The default is an hour. A write that reaches no other node for
-    /// that long survives a concurrent delete.
+    /// **Under gossip,** this is the grace period after which a node removes deleted keys and
+    /// expired values, in all its collections. The default is an hour. A write that reaches no
+    /// other node for that long survives a concurrent delete.
     ///
-    /// **With quorums,** only a store with caller-supplied timestamps takes this setting, and keeps its
-    /// tombstones without it. `start` refuses it for any other store, which purges as soon as that is
-    /// safe, and for caller-supplied timestamps under gossip. The rest of this text concerns quorums.
+    /// **With quorums,** only a store with caller-supplied timestamps takes this setting, and keeps
+    /// its tombstones without it. `start` refuses it for any other store, which purges as soon as
+    /// that is safe, and for caller-supplied timestamps under gossip. The rest of this text
+    /// concerns quorums.
     ///
     /// The timestamps must come from [`Node::timestamp`](super::Node::timestamp) or another
     /// [`HybridClock`](crdt::HybridClock). Smaller ones, such as Unix times, count as old at once.

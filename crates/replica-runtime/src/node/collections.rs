@@ -1,7 +1,7 @@
 //! Further named keyspaces of a gossip node, each with its own value type.
 //!
-//! Each collection has an event loop and a protocol state of its own, and one partition of the node's
-//! store. Its frames carry a stamp of its name and type, by which the node routes them.
+//! Each collection has an event loop and a protocol state of its own, and one partition of the
+//! node's store. Its frames carry a stamp of its name and type, by which the node routes them.
 
 mod opening;
 mod probes;

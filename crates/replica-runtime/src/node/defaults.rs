@@ -41,7 +41,8 @@ impl Defaults {
     }
 }
 
-/// Returns the default read quorum of a timestamped store with these replicas and this write quorum.
+/// Returns the default read quorum of a timestamped store with these replicas and this write
+/// quorum.
 pub(super) fn timestamped_read_quorum(replicas: u32, write: u32) -> u32 {
     // A read quorum of one among several replicas selects the read-optimised mode.
     (replicas.saturating_sub(write) + 1).max(replicas.min(2))

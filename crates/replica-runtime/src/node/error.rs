@@ -42,7 +42,8 @@ pub enum Error {
         /// The difference.
         cause: Mismatch,
     },
-    /// The node has started without its data and founded a cluster, but its first cluster still exists.
+    /// The node has started without its data and founded a cluster, but its first cluster still
+    /// exists.
     #[error(
         "this node has created a second cluster, and a node of the first lists it as a member; \
          move its data aside, and start it with `Builder::join`"

@@ -21,8 +21,8 @@ const MAX_STATE_BYTES: usize = 64 << 10;
 
 /// One value of type `T` for each member of a gossip cluster. See [`Node::member_state`].
 ///
-/// Only a member itself sets its value. The value disappears with the member, and returns if that was
-/// only cut off. It is never stored on disk, so a restarted node starts without one.
+/// Only a member itself sets its value. The value disappears with the member, and returns if that
+/// was only cut off. It is never stored on disk, so a restarted node starts without one.
 ///
 /// The handle is cheap to clone, and keeps the node running like a [`Node`].
 pub struct MemberState<T> {
@@ -37,8 +37,8 @@ pub struct MemberState<T> {
 }
 
 impl<V: Value> Node<V> {
-    /// Returns a handle with which this gossip node sets its own value under `name`, and reads the values
-    /// of all current members.
+    /// Returns a handle with which this gossip node sets its own value under `name`, and reads the
+    /// values of all current members.
     ///
     /// ```
     /// use replica_runtime::{LastWriterWins, testing::Cluster};
@@ -52,10 +52,12 @@ impl<V: Value> Node<V> {
     /// # Ok(()) }
     /// ```
     ///
-    /// A node that has just started first waits for the other members' values, up to the request timeout.
+    /// A node that has just started first waits for the other members' values, up to the request
+    /// timeout.
     ///
     /// # Errors
-    /// Fails without gossip, if the name is empty or has over 128 bytes, or if the node is not running.
+    /// Fails without gossip, if the name is empty or has over 128 bytes, or if the node is not
+    /// running.
     #[doc(alias = "registry", alias = "service discovery")]
     pub async fn member_state<T: Serialize + DeserializeOwned>(
         &self,
@@ -82,8 +84,8 @@ impl<T: Serialize + DeserializeOwned> MemberState<T> {
     /// Sets this node's value. The other members learn of it in the background.
     ///
     /// # Errors
-    /// Fails if the value cannot be encoded, if the node has stopped, or if all its states together would
-    /// exceed 64 KiB. Each change sends all of them, so keep them small.
+    /// Fails if the value cannot be encoded, if the node has stopped, or if all its states together
+    /// would exceed 64 KiB. Each change sends all of them, so keep them small.
     pub async fn set(&self, value: &T) -> Result<(), Error> {
         let (bytes, _) = encode_checked(value)?;
         self.replace(Some(bytes)).await
@@ -117,8 +119,8 @@ impl<T: Serialize + DeserializeOwned> MemberState<T> {
 }
 
 impl<T> MemberState<T> {
-    /// Waits until the [entries](Self::entries) differ from those at the previous return, or at the creation
-    /// of the handle. This method is cancel-safe.
+    /// Waits until the [entries](Self::entries) differ from those at the previous return, or at the
+    /// creation of the handle. This method is cancel-safe.
     ///
     /// # Errors
     /// Fails once the node has stopped.

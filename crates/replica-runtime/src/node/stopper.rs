@@ -22,7 +22,8 @@ const MIN_STALL_LIMIT: Duration = Duration::from_secs(5);
 
 /// The reason why a node has stopped with writes that no other node may have.
 ///
-/// A node with a data directory or a storage backend still has them, and passes them on when it returns.
+/// A node with a data directory or a storage backend still has them, and passes them on when it
+/// returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShutdownError {
@@ -32,7 +33,8 @@ pub enum ShutdownError {
          start it again"
     )]
     NotHandedOver(NodeId),
-    /// The node has no disk, and all other replicas of some of its data are unreachable or leave too.
+    /// The node has no disk, and all other replicas of some of its data are unreachable or leave
+    /// too.
     #[error(
         "{0} has stopped without a disk, and no reachable replica stays to keep its data; keep \
          one replica running, or set `data_dir`"

@@ -24,8 +24,8 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The current values of the keys with a prefix. See [`Node::watch`].
 ///
-/// A task applies each change shortly after the node has, so a read here can miss a write that has just
-/// returned. The handle is cheap to clone, and keeps the node running like a [`Node`].
+/// A task applies each change shortly after the node has, so a read here can miss a write that has
+/// just returned. The handle is cheap to clone, and keeps the node running like a [`Node`].
 pub struct Watch<T> {
     view: watch::Receiver<View<T>>,
     clock: Clock,
@@ -65,9 +65,9 @@ impl<V: Readable<Item: Send + Sync + 'static>> Node<V> {
     /// # Ok(()) }
     /// ```
     ///
-    /// The view misses no change, and hides a value from its deadline on. Keeping it current takes time
-    /// proportional to the changed values: a change to one entry of a [`Table`](crate::Table) decodes all
-    /// entries of that key again.
+    /// The view misses no change, and hides a value from its deadline on. Keeping it current takes
+    /// time proportional to the changed values: a change to one entry of a [`Table`](crate::Table)
+    /// decodes all entries of that key again.
     ///
     /// # Errors
     /// Fails if the node is not serving, or does not replicate all keys.
@@ -120,8 +120,8 @@ impl<T: Clone> Watch<T> {
 }
 
 impl<T> Watch<T> {
-    /// Waits until a key has been written, deleted or has expired since the previous return, or since the
-    /// view began. Several changes may cause one return. This method is cancel-safe.
+    /// Waits until a key has been written, deleted or has expired since the previous return, or
+    /// since the view began. Several changes may cause one return. This method is cancel-safe.
     ///
     /// # Errors
     /// Fails once the node has stopped.

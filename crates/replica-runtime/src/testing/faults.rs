@@ -20,8 +20,8 @@ impl<V: Value> Cluster<V> {
         self.partition([]);
     }
 
-    /// Stops a node at once, if it runs. It hands no data over and tells no member, as if it were killed.
-    /// Its store is closed properly.
+    /// Stops a node at once, if it runs. It hands no data over and tells no member, as if it were
+    /// killed. Its store is closed properly.
     pub async fn crash(&mut self, id: u32) {
         let index = self.index(id);
         if let Some(node) = self.nodes[index].take() {
@@ -44,8 +44,8 @@ impl<V: Value> Cluster<V> {
     /// # Ok(()) }
     /// ```
     ///
-    /// Requests that are waiting for other nodes time out. The detection of failed members keeps to real
-    /// time, and so do `Node::timestamp` and the clocks that your own code reads.
+    /// Requests that are waiting for other nodes time out. The detection of failed members keeps to
+    /// real time, and so do `Node::timestamp` and the clocks that your own code reads.
     pub async fn advance_clocks(&self, time: Duration) {
         if let Some(shift) = self.shifts.first() {
             shift.advance_ms.fetch_add(milliseconds(time), Relaxed);
@@ -55,8 +55,8 @@ impl<V: Value> Cluster<V> {
         }
     }
 
-    /// Sets how far the wall clock of a node is ahead of the others', also across its restarts. A negative
-    /// number of seconds sets it behind, and 0 corrects it.
+    /// Sets how far the wall clock of a node is ahead of the others', also across its restarts. A
+    /// negative number of seconds sets it behind, and 0 corrects it.
     pub async fn skew_clock(&self, id: u32, seconds: i64) {
         let index = self.index(id);
         self.shifts[index]

@@ -75,11 +75,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<Siblings<T>> {
         })
     }
 
-    /// Replaces the values in `read` with one value, under the key that they were read from. Values that
-    /// the read did not see are kept.
+    /// Replaces the values in `read` with one value, under the key that they were read from. Values
+    /// that the read did not see are kept.
     ///
-    /// The call fails with [`Error::Decode`] if a replaced value has a field that `T` lacks, unless the
-    /// node [drops unknown fields](crate::Builder::drop_unknown_fields).
+    /// The call fails with [`Error::Decode`] if a replaced value has a field that `T` lacks, unless
+    /// the node [drops unknown fields](crate::Builder::drop_unknown_fields).
     pub fn replace<'a>(&self, read: &Versions<T>, value: &T) -> Call<'a, ()> {
         let key = read.key.clone();
         let seen = read.seen.clone();

@@ -8,7 +8,8 @@
 //! A store of format 4 has the second slot at 512 and the ring at 4096. Such a log is only read.
 //!
 //! A *position* counts all bytes that were ever appended. Numbers are little-endian. Each checksum
-//! covers the log's random ID and a position, so no bytes of another log or an earlier lap are valid.
+//! covers the log's random ID and a position, so no bytes of another log or an earlier lap are
+//! valid.
 //!
 //! A slot is written after its records were synced. An invalid record before the end position is
 //! therefore corrupt. An invalid record after it is a commit that a crash has interrupted.

@@ -363,8 +363,8 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
 }
 
 impl Incoming {
-    /// Writes control frames until bytes arrive, and delivers the complete frames. Cancelling it while
-    /// it waits for bytes loses nothing.
+    /// Writes control frames until bytes arrive, and delivers the complete frames. Cancelling it
+    /// while it waits for bytes loses nothing.
     async fn read_some(&mut self) -> Result<(), LinkError> {
         let shared = &self.lane.shared;
         let from = self.lane.from;

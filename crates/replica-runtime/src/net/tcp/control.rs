@@ -73,7 +73,8 @@ impl WayBack {
 }
 
 impl Outgoing {
-    /// Waits for frames, and returns `false` if the connection must end. Cancelling it loses nothing.
+    /// Waits for frames, and returns `false` if the connection must end. Cancelling it loses
+    /// nothing.
     pub(super) async fn filled(&mut self) -> bool {
         match &mut self.queue {
             Some(queue) => queue.recv_many(&mut self.frames, MOST_FRAMES).await > 0,

@@ -68,7 +68,8 @@ struct Dialler {
 pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), lane: Lane) {
     let mut stop = shared.stopped.clone();
     let times = shared.options.timeouts.clone();
-    // The jitter can double a delay. It keeps peers that disconnected together from redialling together.
+    // The jitter can double a delay. It keeps peers that disconnected together from redialling
+    // together.
     let backoff = ExponentialBuilder::new()
         .with_min_delay(times.reconnect_min)
         .with_max_delay(times.reconnect_min.max(times.reconnect_max / 2))

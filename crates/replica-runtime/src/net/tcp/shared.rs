@@ -49,7 +49,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns the address from which a node on `0.0.0.0` connects, with the port that it listens on.
+    /// Returns the address from which a node on `0.0.0.0` connects, with the port that it listens
+    /// on.
     pub(super) fn presumed_address(&self) -> Option<String> {
         let own = self.own_address.as_ref()?;
         let address = with_host(own, lock(&self.local_ips).most_used()?);

@@ -126,7 +126,8 @@ impl Writer<'_> {
             if written == 0 {
                 return Poll::Ready(Err(LinkError::Closed));
             }
-            // A full socket buffer drains only if the peer acknowledges bytes, so the link is alive.
+            // A full socket buffer drains only if the peer acknowledges bytes, so the link is
+            // alive.
             if was_blocked {
                 self.heartbeats.note_progress(Instant::now());
             }
@@ -135,8 +136,8 @@ impl Writer<'_> {
         stream.poll_flush(context).map_err(LinkError::from)
     }
 
-    /// Closes the connection, and waits for the peer to close it after reading everything. A heartbeat
-    /// reply to a closed socket would reset the connection and lose the data in flight.
+    /// Closes the connection, and waits for the peer to close it after reading everything. A
+    /// heartbeat reply to a closed socket would reset the connection and lose the data in flight.
     pub(super) async fn close(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
         stream.shutdown().await?;
         while self.replies.read(stream).await.is_ok() {

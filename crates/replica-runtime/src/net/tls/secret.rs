@@ -1,7 +1,8 @@
 //! Certificates that follow from a shared secret.
 //!
 //! HKDF derives the Ed25519 key of a certificate authority from the secret. Each node signs a fresh
-//! certificate for all nodes of its cluster with that key. From there on, this is the usual mutual TLS.
+//! certificate for all nodes of its cluster with that key. From there on, this is the usual mutual
+//! TLS.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ED25519,

@@ -46,8 +46,8 @@ impl Builder {
         Ok(())
     }
 
-    /// Checks the address that the node will listen on, before it stores anything under the cluster's
-    /// name. Binding reports an address that does not resolve.
+    /// Checks the address that the node will listen on, before it stores anything under the
+    /// cluster's name. Binding reports an address that does not resolve.
     pub(super) fn check_addresses(&self) -> impl Future<Output = Result<(), StartError>> + use<> {
         let bound = self.listener.as_ref().and_then(|it| it.local_addr().ok());
         let name = self.listen_address().filter(|_| bound.is_none());

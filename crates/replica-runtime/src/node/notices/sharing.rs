@@ -15,8 +15,8 @@ use crate::node::collections::{Collection, Collections};
 use crate::node::identity::Stamp;
 use crate::system::random;
 
-/// How long a node that finds no other member with a collection waits for one. A member may have opened
-/// it a moment ago.
+/// How long a node that finds no other member with a collection waits for one. A member may have
+/// opened it a moment ago.
 const FOUNDING_TIME: Duration = Duration::from_secs(1);
 
 /// A notice about the collections that two nodes share.
