@@ -36,6 +36,11 @@
 //!
 //! Values of `Edits`, `LastWriterWins` and `Table` can expire. The others cannot.
 //!
+//! Size limits apply to encoded values. Concurrent writes can merge into a value above its limit.
+//! That value still accepts writes that do not enlarge it, and operations whose `is_removal`
+//! returns `true`. An `edit` that only removes may enlarge it with tombstones, up to
+//! `max_cell_bytes`.
+//!
 //! # Finding the right API
 //!
 //! | Task | API |
@@ -52,6 +57,19 @@
 //! | Monitor a node | [`Node::status`], and [`tracing`] events |
 //! | Start a cluster in a test | [`testing::Cluster`] |
 //! | Use another network or storage | [`net::Transport`], [`replica::storage::Storage`] |
+//!
+//! # Panics in your code
+//!
+//! | A panic in | Result |
+//! |---|---|
+//! | A closure, a lattice's `join`, `CausalWrite::size`, or serde code outside `Edits` and `Raw` | The calling task panics. Nothing changes. |
+//! | `CausalWrite::apply`, the encoding of its change, or a write or query of a `Policy` | The request fails with `RequestError::Panicked`, as do atomic operations batched with it. Nothing changes. |
+//! | `weight`, `is_deleted` or `is_removal` of a `CausalWrite` | The node uses the method's default. |
+//! | `Transport::send`, or the encoding or decoding of a message | The message is lost. |
+//! | `Storage::commit` | The node enters the state `Failed`. |
+//! | The stored type's join under `Edits` or `Raw`, or a `Policy` method that describes a stored value | The node stops, so test your type with `crdt::laws`. |
+//!
+//! With `panic = "abort"`, every panic ends the process.
 
 #[doc(hidden)]
 pub mod cluster;

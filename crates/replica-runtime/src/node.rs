@@ -79,6 +79,7 @@ use read::Reader;
 /// The node also stops when its tokio runtime ends, even if handles remain. Dropping the runtime
 /// then releases the data directory. On a multi-threaded runtime, a store with a
 /// [sync interval](crate::disk::SyncPolicy::Interval) loses its unsynced writes as in a crash.
+/// If the disk of such a store hangs, only `Runtime::shutdown_timeout` can end the runtime.
 pub struct Node<V: Value = Raw<Lww>> {
     pub(crate) engine: Arc<Engine<V::Policy>>,
     reader: Arc<Reader<V::Policy>>,

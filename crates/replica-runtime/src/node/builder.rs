@@ -133,6 +133,8 @@ impl Builder {
     /// until a [layout change](super::Node::plan) makes it a member. A member that has lost its
     /// data joins in the same way under its old ID, and recovers without a layout change.
     ///
+    /// A new node can take any unused ID up to 1,023.
+    ///
     /// The node stores what it has learned with its data, so it restarts even if `seed` is gone.
     ///
     /// `start` tries to join for up to the request timeout, and then fails with `StartError::Join`.

@@ -39,6 +39,20 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(1 << 30);
 ///
 /// While the node is starting or recovering, or too few nodes are reachable, the request waits until
 /// its timeout. It then fails with the [`Error`] of its last attempt.
+///
+/// # Local reads
+///
+/// A `get` costs one look-up if the node is a replica of the key and the level needs one replica,
+/// as under gossip. Give each reading task its own clone of the `Node`, so that threads share no
+/// reference count.
+///
+/// On a disk, such a read waits while a write of its key is being committed. It may also wait for
+/// the commits of other keys if the node is very busy, the key has expired, or the value type is
+/// `Siblings`. In a session, only a read that finds a last-writer-wins value without a deadline
+/// avoids that wait.
+///
+/// Inside a tokio task, do not pass a call to another executor's `block_on`. A read sometimes
+/// yields to tokio, and would never be woken.
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Call<'a, T> {
     options: Options<'a>,

@@ -110,6 +110,8 @@ impl<T: Serialize + DeserializeOwned> MemberState<T> {
     }
 
     /// Returns the values of the current members, including this node, in the order of their IDs.
+    ///
+    /// Members need not agree on the type. A value that is not a `T` is among the `errors`.
     pub fn entries(&self) -> Entries<Member, T> {
         let encoded = self.encoded().into_iter();
         encoded

@@ -123,6 +123,9 @@ pub struct PeerStatus {
     /// The peer's ID.
     pub node: NodeId,
     /// Whether messages flow in both directions.
+    ///
+    /// Over TCP, a node notices a silent peer within 1.5 s of sending it a message. With more than
+    /// eight peers, it can take longer on an idle connection.
     pub is_reachable: bool,
     /// Whether the peer is connected but unresponsive, so that requests avoid it.
     pub is_suspected: bool,

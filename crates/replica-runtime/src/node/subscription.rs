@@ -32,6 +32,11 @@ type Item = Result<Bytes, SubscriptionError>;
 /// A key may be reported although its value is unchanged. A node that recovers or gains a partition
 /// reports the keys that it fetched. A key that expires is reported shortly after its deadline.
 ///
+/// For a cluster-wide subscription, the node polls every member for changes to the keys that it
+/// does not replicate, whatever the prefix. Read such a key at `Quorum`, because a read at `One`
+/// can reach a replica that lacks the change. Each node keeps its latest 2 MiB of changed keys in
+/// memory, so the stream misses nothing in a short outage.
+///
 /// Writers never wait for a subscriber. Whenever the stream may have missed changes, it yields an
 /// error and then continues. It ends when the node stops.
 ///

@@ -107,7 +107,8 @@ impl<T: Clone> Watch<T> {
     /// Returns a copy of all keys and values.
     ///
     /// # Errors
-    /// Fails while the node cannot keep the view current.
+    /// Fails while the node cannot keep the view current, for example because it has stopped, or
+    /// because its clock is too far ahead to tell which values have expired.
     pub fn entries(&self) -> Result<Entries<Bytes, T>, Error> {
         let unix_ms = self.clock.unix_ms();
         self.read(|values| {

@@ -55,7 +55,8 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// whole new value at that level. An absent key starts as `L::default()`. Concurrent updates
     /// through other nodes are joined. The updates of one key through one node run one at a time.
     /// If several of them are waiting, the node combines them into one read and one write. It
-    /// combines only updates that have the same level, no session and no idempotency key.
+    /// combines only updates that have the same level, no session and no idempotency key. All of
+    /// them fail if that write fails.
     ///
     /// `change` may only move the value up in the lattice order. Otherwise the call fails with
     /// [`Error::NotMonotonic`]. If it changes nothing, the call creates no key and notifies no
