@@ -1,5 +1,16 @@
 //! The redb database of a store: opening it, and its transactions.
 //!
+//! The engine must commit atomically and in order, provide a consistent copy, and detect
+//! corruption. redb checksums every page up to the file header, uses one file, adds only two
+//! crates, and runs on the tests' simulated disk. fjall does not run there, limits keys to 65,535
+//! bytes, and can silently discard acknowledged commits after one flipped bit. redb needs less CPU
+//! time per write than fjall only with the write-ahead log. This command compares the two:
+//!
+//! ```sh
+//! cargo run --release --manifest-path crates/bench/Cargo.toml --bin engines -- \
+//!     --keys 1000000 --sets 1000000
+//! ```
+//!
 //! Review three modules when you update redb. `pages` depends on its file format, `hold`
 //! on the writes that it makes while opening a file, and `long_values` on its page sizes.
 

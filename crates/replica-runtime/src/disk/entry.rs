@@ -3,6 +3,10 @@
 //! Each table of each partition is a redb table named `space/partition/table`. redb checks its
 //! pages only on request, so each value is followed by a checksum of the table name, the key and
 //! the value. A read therefore detects an altered or misplaced entry.
+//!
+//! A partition has three tables in postcard format: its keys and values, its event log, and its
+//! metadata. The cluster's layout is one more partition. A set or hash is one row. Once it reaches
+//! 1 KiB, a write stores only a delta in the metadata table, which the node merges at start-up.
 
 use redb::TableDefinition;
 use replica::api::PartitionId;

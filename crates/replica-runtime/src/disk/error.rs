@@ -206,7 +206,8 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
 
 /// Returns whether a read error means that the disk or the file system has lost the bytes.
 ///
-/// The same error from a write or an fsync says nothing about the data in the file.
+/// The same error from a write or an fsync says nothing about the data in the file. Any other
+/// read error is no sign of corruption, and stops the node from starting.
 pub(super) fn is_unreadable(error: &io::Error) -> bool {
     #[cfg(unix)]
     use rustix::io::Errno;

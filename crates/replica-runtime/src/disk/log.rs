@@ -4,6 +4,14 @@
 //! the log back, and writes the last change of each row to the tables in key order. Many changes then
 //! share a page, and the node keeps no copy of them in memory.
 //!
+//! Writing directly to redb would copy a B-tree page for nearly every changed key. In return, a
+//! checkpoint writes each value a second time. The log holds the state after the join, so it cannot
+//! reuse the bytes of a message.
+//!
+//! A checkpoint starts when three eighths of the log are in use, and takes about twice the size of
+//! those changes in memory. Once the log is half full, commits slow to the checkpoint's pace. A
+//! checkpoint may rewrite every page, so the log grows with the database.
+//!
 //! The contents of the store are its tables with the log applied in order. This also holds during a
 //! checkpoint, because applying a change again does no harm.
 //!

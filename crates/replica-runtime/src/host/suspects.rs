@@ -5,6 +5,9 @@
 //! the silence is. Suspicion only routes requests around a peer, so a false suspicion costs a
 //! detour.
 //!
+//! The detector (phi accrual) misses a peer that sends heartbeats but makes no progress. Only flow
+//! control notices such a peer.
+//!
 //! The detector sees a separate clock for each peer. The clock stands still while this node is
 //! paused, and while the transport postpones its heartbeats to an idle peer.
 

@@ -8,6 +8,8 @@
 //!
 //! A slice keeps its whole frame in memory, which is less than twice the size of the value. Keys and
 //! set members are always copied.
+//!
+//! Sending large values as attachments would need another wire version, and would save no copy.
 
 mod pieces;
 mod slices;

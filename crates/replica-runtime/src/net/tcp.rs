@@ -27,6 +27,8 @@
 //! neither replies nor accepts pending bytes becomes unreachable after [`TransportTimeouts::dead`].
 //! Its connections are then closed and redialled.
 //!
+//! With TLS, one record of 16 KiB must arrive within that timeout.
+//!
 //! # Large clusters
 //!
 //! A node with more than eight listed peers multiplies the heartbeat interval of its *idle* lanes
@@ -41,6 +43,9 @@
 //! for its next frame. Only the small lane of the lower ID never rests. A peer thus takes four file
 //! descriptors while data flows, and one otherwise. A gossip node rests only its large lanes, in a
 //! cluster of any size.
+//!
+//! The first data on a resting lane waits for a handshake. A silent peer then becomes unreachable
+//! only when that handshake times out.
 //!
 //! # Handshake
 //!
