@@ -34,6 +34,10 @@ enum Action {
     ///
     /// Options that name a node may be repeated. Without any option, the plan only evens out the
     /// partitions.
+    ///
+    /// JSON fields: planned_from (a layout version), copies (the total afterwards), moves (each
+    /// with partition, from and to; null if a copy is only created or deleted), minimum_moves and
+    /// warnings.
     Plan {
         #[command(flatten)]
         change: ChangeArgs,
@@ -47,6 +51,9 @@ enum Action {
         connection: Connection,
     },
     /// Start a planned change. The nodes carry it out while they serve.
+    ///
+    /// Refuses a plan that is stale, was made for another cluster, or was edited. JSON fields, as
+    /// for dead and cancel: version, plan, and with --wait the final status.
     Apply {
         /// A file that `replicad layout plan --out` wrote.
         file: PathBuf,
@@ -54,8 +61,16 @@ enum Action {
         wait: WaitArgs,
     },
     /// Show the progress of the running change, and the nodes that it waits for.
+    ///
+    /// JSON fields: version, is_changing, the partition counts settled, copying and switched,
+    /// percent, and waits (each with partition, node and reason). Partition 4294967295 stores the
+    /// layout.
     Status(WaitArgs),
     /// List the nodes with their addresses, zones, weights and numbers of partitions.
+    ///
+    /// JSON fields: version, is_changing, quorums, copy_bytes_per_second, nodes (each with node,
+    /// address, zone, weight, partitions and state), removed, and partitions (each with partition,
+    /// replicas, quorums and stage).
     Show(Query),
     /// Remove a node that is gone for good, even while a change is running.
     ///
@@ -72,6 +87,9 @@ enum Action {
         wait: WaitArgs,
     },
     /// Stop the running change for the partitions that are still copying.
+    ///
+    /// Switched partitions keep their new replicas, and added nodes stay members. A later plan
+    /// without options rebalances the cluster.
     Cancel(WaitArgs),
 }
 

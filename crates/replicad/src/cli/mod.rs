@@ -64,17 +64,23 @@ enum Command {
     /// Write the configuration, the certificates and the password of a new cluster.
     ///
     /// Creates a directory for each node, and prints the commands that start the nodes. Never
-    /// overwrites anything.
+    /// overwrites anything. A node listens on IPv6 only if its host is an IPv6 address.
     Init(init::InitOptions),
     /// Print the default configuration file, or check a configuration file.
     Config(config::ConfigOptions),
     /// Create a certificate authority (CA), and issue or revoke TLS certificates.
     Cert(cert::CertOptions),
     /// Run one node of a multi-process cluster.
+    ///
+    /// A joining node exits if it reaches no --join address within 10 s. A member accepts at most
+    /// 64 nodes that are not in the layout. Before --bootstrap creates a cluster of one node, it
+    /// waits for timeouts.reconnect_max_ms plus timeouts.heartbeat_ms, and recovers instead if a
+    /// member connects.
     Start(start::StartArgs),
     /// Create a new cluster from nodes that have been started without data.
     ///
-    /// Start all nodes first. Then run this command once, against any one of them.
+    /// Start all nodes first. Then run this command once, against any one of them. After 30 s it
+    /// lists the unreachable nodes, and the cluster forms as soon as they connect.
     Bootstrap(Query),
     /// Add, remove or replace nodes, or change the replication factor, while the cluster serves.
     Layout(layout::LayoutOptions),
@@ -89,23 +95,85 @@ enum Command {
     ///
     /// Only reads from the source. A key that already exists in the cluster is left as it is, so the
     /// command can be run again. Lists the keys that it has skipped, and then exits with status 1.
+    ///
+    /// Skips unsupported types, hashes in which single fields expire, keys that the user may not
+    /// read, keys above the cluster's limits, and collections within 4 KiB of their limit. The
+    /// cluster's store.conflict must be hybrid or lamport.
+    ///
+    /// The Redis ACL user needs `~* +@read`, and `+select` for a database other than 0. Without
+    /// `+info`, the command cannot detect a shard, other databases or a stale replica.
+    ///
+    /// Holds up to 256 keys and about 16 MiB in memory, or one larger key; if Redis refuses MEMORY
+    /// USAGE, only the number of keys is limited. Retries for 30 s while the cluster is
+    /// unavailable. Before Redis 7.0, deadlines can shift by the connection's latency.
     Import(import::ImportOptions),
     /// Export the data of a running cluster to standard output.
     ///
     /// Exits with status 1 if some data was omitted because the format cannot represent it.
+    /// Deadlines are written as absolute times.
     Dump(dump::DumpOptions),
     /// Show each node's state, key count, missing writes and checksum.
+    ///
+    /// STATE is up, recovering, waiting, failed or unreachable, followed by disk_full, disk_stalled
+    /// or clock_ahead if the node rejects writes. INC is the node's incarnation: the replica ID
+    /// under which it writes, which changes when it may have lost data. LACKS counts the writes
+    /// that peers have reported and the node lacks. Equal checksums mean that replicas have
+    /// converged.
+    ///
+    /// CONTEXT counts the writes (events) that the node has seen. With one partition it lists them
+    /// by incarnation, and those of counters, sets and hashes follow the word `types`. A previous
+    /// incarnation that all replicas have caught up with shows as `all` and is not counted, so a
+    /// restored cluster can show `0 events` although no data is lost.
+    ///
+    /// JSON fields: version, data_dir, replication_factor, write_quorum, read_quorum, partitions,
+    /// partitions_without_quorum (null without a layout) and nodes.
+    ///
+    /// Each node has node, address, state, incarnation, keys, tombstones, checksum, context (notes
+    /// may follow after semicolons), impairments (why it rejects writes), membership (not_added,
+    /// member, leaving or removed), trouble (why it is unreachable), exceptions (key ranges with
+    /// writes beyond the context), log_entries (the length of the replication log), lacks (events
+    /// for each peer, named by from) and disagreeing (the peers whose data differed in the latest
+    /// audit).
     Status(Query),
     /// Show one node's replication metadata for a key.
+    ///
+    /// JSON fields: key, and spaces with one object for strings and one for the other types. Each
+    /// has space, partition, owners (the key's replicas), text (in an unstable format) and held
+    /// (null unless the node is a replica).
+    ///
+    /// The object held has serves (whether the node serves reads), visible (whether the key has a
+    /// value), timestamp (a decimal string, because some parsers round 64-bit integers), live (the
+    /// writes in effect, each with node, incarnation and counter), known (the causal context) and
+    /// tombstone_held_back_by (the nodes that prevent its purge).
     Explain(explain::ExplainOptions),
     /// Check that all replicas hold the same data.
     ///
     /// Exits with status 0 if the replicas match, 3 if corruption was found, and 4 if some nodes
     /// are behind or did not respond.
+    ///
+    /// A partition's verdict is equal, behind (some replicas lack writes), incomplete (a replica
+    /// did not report) or damaged (replicas with the same writes differ, or a store is corrupt).
+    ///
+    /// JSON fields: outcome (the worst verdict), unequal (partitions, each with space, partition,
+    /// verdict and its replicas in owners) and nodes. Each node has node, state, partitions (each
+    /// with space, partition, checksum, exceptions, and a hash of the causal context in known) and
+    /// store (unchecked, sound, busy, or an object with the reason in damaged).
     Verify(verify::VerifyOptions),
     /// Back up a running node's data to a new directory on that node's machine.
+    ///
+    /// The directory has the suffix .partial until it is complete, verified and synced. The next
+    /// snapshot of the same name removes an unfinished one. The node's store grows by the data
+    /// written during the copy.
+    ///
+    /// JSON fields, which except for path are also in snapshot.json: path, format, cluster, node,
+    /// terms (the cluster-wide settings), taken_unix_ms, entries (records including metadata, not
+    /// keys), bytes and checksum (the store's 128-bit XXH3 hash).
     Snapshot(snapshot::SnapshotOptions),
     /// Create a node's data directory from a snapshot.
+    ///
+    /// Verifies the snapshot's checksum, and never overwrites a store. A node refuses to start from
+    /// an interrupted restore; run the command again. A restored node takes a new replica ID, and
+    /// gets the current layout from its peers.
     Restore(snapshot::RestoreOptions),
     /// Shrink a stopped node's database file by releasing unused space.
     Compact(compact::CompactOptions),
@@ -113,6 +181,8 @@ enum Command {
     ///
     /// Applies only to clusters in which clients supply the timestamps (store.conflict = "caller").
     /// Exits with status 4 if some nodes did not respond; run the command again in that case.
+    ///
+    /// JSON fields: horizon, raised (the nodes that confirmed it) and silent (the others).
     Horizon(horizon::HorizonOptions),
     /// Simulate a node failure, or recover a node.
     Node(node::NodeOptions),
@@ -130,7 +200,7 @@ enum Format {
     /// One string key and its value per row, separated by a tab. Omits keys that expire.
     Tsv,
     /// One JSON object per line: `key` and `value` for a string, `key` and `fields` for a hash, and
-    /// `pxat` for a deadline.
+    /// `pxat` for a deadline. Like tsv, omits siblings and client-supplied timestamps.
     Jsonl,
     /// Redis commands that recreate all data, including counters, sets, hashes, deadlines, siblings
     /// and client-supplied timestamps.

@@ -25,18 +25,25 @@ pub(super) enum RowFormat {
     /// A key and a value per row, separated by a tab. Fields may be quoted as in CSV. A field that
     /// starts with `base64:` is decoded from base64. See --literal.
     Tsv,
-    /// A key and a value per row, separated by a comma, a semicolon or a tab. Fields may be quoted.
+    /// A key and a value per row, separated by a comma, a semicolon or a tab. A quoted field may
+    /// hold separators, line ends and doubled quotes. A row that is wider than the first is
+    /// invalid.
     Csv,
     /// One JSON object per line with the fields `key` and `value`, or `key_base64` and
     /// `value_base64`. A value that is not a string is stored as its JSON text. A row with `fields`
-    /// instead of a value is a hash, and `pxat` is a deadline in Unix milliseconds.
+    /// instead of a value is a hash, and `pxat` is a deadline in Unix milliseconds. `fields` is an
+    /// array of objects with `key` and `value`, and several rows may add to one hash. Unknown
+    /// fields are reported and ignored.
     Jsonl,
-    /// An array of objects as in `jsonl`, or one object that maps keys to values.
+    /// An array of objects as in `jsonl`, or one object that maps keys to values. A top-level
+    /// object that has the fields of a row is one row.
     Json,
     /// One key per line. The line number becomes the value.
     Lines,
     /// Redis commands: one per line, or in RESP encoding as in an append-only file and in the
-    /// output of `replicad dump --format commands`.
+    /// output of `replicad dump --format commands`. A line uses the quoting of redis-cli, and `#`
+    /// starts a comment line. Transactions are not loaded atomically, and an oversized SADD or HSET
+    /// is split.
     Commands,
 }
 
@@ -44,23 +51,33 @@ pub(super) enum RowFormat {
 #[derive(Debug, Clone, Args)]
 pub(super) struct ReadOptions {
     /// Input format. By default, inferred from the file extension and the content.
+    ///
+    /// Each format's name is an extension, as are .tab, .ndjson, .txt (lines), and .resp, .aof and
+    /// .redis (commands). A .txt file that resembles another format needs this flag. Without a
+    /// known extension, only JSON and RESP are recognised. Empty rows are skipped.
     #[arg(long, value_enum)]
     format: Option<RowFormat>,
     /// Encoding of text without a byte order mark, such as windows-1252 or utf-16le. The default is
-    /// UTF-8. `binary` stores the bytes unchanged.
+    /// UTF-8; files from Excel often need windows-1252. `binary` stores the bytes unchanged.
     #[arg(long, value_name = "NAME", value_parser = TextEncoding::parse)]
     encoding: Option<TextEncoding>,
-    /// Field separator of CSV: one character, or `tab`. By default, inferred from the content.
+    /// Field separator of CSV: one character, or `tab`. By default, inferred from the first 100
+    /// rows, or from a first line such as `sep=;`.
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     separator: Option<u8>,
-    /// Skip the header row and any title above it. By default, a header that has the columns
-    /// `key` and `value` is skipped, and any other likely header is an error.
+    /// Skip the header row and any title above it. By default, a header that has the columns `key`
+    /// and `value` is skipped, and any other likely header is an error. A row is a likely header if
+    /// it has only words, and one of them is a common name such as `id` or stands above numbers.
     #[arg(long, conflicts_with = "no_header")]
     header: bool,
     /// Load the first row even if it looks like a header.
     #[arg(long)]
     no_header: bool,
     /// Column that holds the key: a number from 1, a name in the header, or a JSON field.
+    ///
+    /// Without a header, the key is column 1 and the value column 2. Other columns are reported and
+    /// ignored. An empty key is invalid, except in TSV with two columns. Naming a JSON field makes
+    /// `pxat` and `fields` ordinary fields.
     #[arg(long, value_name = "COLUMN", value_parser = column)]
     key_column: Option<String>,
     /// Column that holds the value: a number from 1, a name in the header, or a JSON field.
@@ -71,10 +88,12 @@ pub(super) struct ReadOptions {
     /// `base64:` is decoded.
     #[arg(long)]
     literal: bool,
-    /// Load only the commands for this Redis database, from an input that uses SELECT.
+    /// Load only the commands for this Redis database, from an input that uses SELECT. Without this
+    /// flag, the load stops at a SELECT of a database other than 0.
     #[arg(long, value_name = "NUMBER")]
     database: Option<u64>,
-    /// Maximum size of one row in the input, in bytes.
+    /// Maximum size of one row or transaction in the input, in bytes. A sixteenth of this number
+    /// limits its arguments or JSON fields.
     #[arg(long, default_value_t = 16 * 1024 * 1024)]
     max_line_bytes: usize,
 }

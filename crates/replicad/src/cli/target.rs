@@ -33,6 +33,11 @@ pub(super) struct Target {
 pub(super) struct Connection {
     /// A node's configuration file, from which the address, the certificates and the password are
     /// taken [env: REPLICAD_CONFIG].
+    ///
+    /// Flags override environment variables, which override the file in REPLICAD_CONFIG. With
+    /// --config, the variables are ignored, except for a password that the file lacks. The file
+    /// supplies a password only through auth.password_file. If cluster.nodes has no client address
+    /// for the node, listen.clients is used, so add --address from another host.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Client port of the node to connect to, on this machine [default: 7001].

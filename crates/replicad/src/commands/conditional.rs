@@ -77,7 +77,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         -2,
         WRITE,
         "string",
-        "Deletes a key if its value meets a condition, as a compare-and-set.",
+        "Deletes a key if its value meets a condition, as a compare-and-set. IFEQ requires the \
+         given string, and IFNE any other. Without a condition, deletes any type.",
         |_, arguments| delex(arguments),
     )
     .removes(Removal::Steps),

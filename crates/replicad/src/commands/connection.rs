@@ -43,7 +43,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         "connection",
-        "Returns the ID or details of the connection, or gets or sets its name.",
+        "Returns the ID or details of the connection, or gets or sets its name. SETINFO discards \
+         its values.",
         client,
     ),
     command(

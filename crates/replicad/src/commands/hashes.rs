@@ -44,7 +44,7 @@ static COMMANDS: &[Spec] = &[
         4,
         WRITE,
         "hash",
-        "Writes a field that does not exist. Concurrent calls on different nodes may all succeed.",
+        "Writes a field that does not exist. At level ONE, concurrent calls may all succeed.",
         |_, arguments| {
             let field = stored(&arguments[1]);
             let value = stored(&arguments[2]);
@@ -145,7 +145,8 @@ static COMMANDS: &[Spec] = &[
         -3,
         READ_MUCH,
         "hash",
-        "Iterates over the fields and values of a hash, in field order.",
+        "Iterates over the fields and values of a hash, in field order. A hash of at most 512 \
+         fields comes in one page.",
         scans::hscan,
     ),
 ];

@@ -26,7 +26,9 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ALL,
         "generic",
-        "Deletes keys of any type and returns how many of them existed.",
+        "Deletes keys of any type and returns how many of them existed. Deletes nothing if a read \
+         of the keys fails. Also deletes keys that appear absent, because the read may have missed \
+         a write.",
         del,
     )
     .if_ordered(|_, keys| Ok(del_plan(keys)))

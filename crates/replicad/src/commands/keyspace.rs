@@ -23,7 +23,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ_MUCH,
         Keys::NONE,
         "generic",
-        "Iterates over the keys of the cluster, or with LOCAL of this node, in key order.",
+        "Iterates over the keys of the cluster, or with LOCAL of this node, in key order. LOCAL \
+         scans of all nodes can miss a partition that moves meanwhile.",
         |session, arguments| scan(session, arguments).unwrap_or_else(Started::from),
     ),
     command(
@@ -32,7 +33,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::NONE,
         "server",
-        "Returns the number of keys stored on this node.",
+        "Returns the number of keys stored on this node. An expired key counts until it is \
+         removed, and a key with two types may count twice.",
         dbsize,
     ),
     command(
@@ -50,7 +52,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::NONE,
         "server",
-        "Deletes all keys. Not atomic: each key is deleted independently.",
+        "Deletes all keys before it replies, even with ASYNC. Not atomic: a key that is written \
+         meanwhile may remain.",
         |session, arguments| flush(session, "FLUSHDB", arguments).unwrap_or_else(Started::from),
     )
     .removes(Removal::Blind),

@@ -19,7 +19,10 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ_MUCH,
         Keys::NONE,
         "server",
-        "Returns information about this node.",
+        "Returns information about this node, which presents itself as a standalone Redis 7.2 \
+         primary. replicad_version is the real version, used_memory is the resident memory, and \
+         Keyspace counts only this node's keys. In the section Node, stores_all_keys is 1 if the \
+         node forwards no commands.",
         info,
     ),
     command(

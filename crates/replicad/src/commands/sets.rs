@@ -74,7 +74,8 @@ static COMMANDS: &[Spec] = &[
         -3,
         READ_MUCH,
         "set",
-        "Iterates over the members of a set, in bytewise order.",
+        "Iterates over the members of a set, in bytewise order. A set of at most 512 members comes \
+         in one page.",
         scans::sscan,
     ),
 ];

@@ -57,7 +57,8 @@ static COMMANDS: &[Spec] = &[
         READ,
         Keys::ALL,
         "string",
-        "Returns the values of several keys. Each key is read independently.",
+        "Returns the values of several keys. Each key is read independently, and the command fails \
+         if any read fails.",
         mget,
     )
     .in_transaction(|_, keys| Ok(mget_plan(keys))),
@@ -67,7 +68,8 @@ static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::PAIRS,
         "string",
-        "Writes several keys. A reader or a failure can find only some of them written.",
+        "Writes several keys. A reader or a failure can find only some of them written. After a \
+         failure, the remaining keys are skipped and the error gives the number written.",
         mset,
     )
     .in_transaction(|_, arguments| mset_plan(arguments))

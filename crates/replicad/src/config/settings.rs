@@ -266,11 +266,16 @@ settings! {
         /// With "none", only a machine failure does. In both modes, a node restarts as a new
         /// incarnation after any crash, and recovers from the other replicas. If a majority of the
         /// replicas fail at once, acknowledged writes may be lost.
+        /// With "none", a machine failure can lose all of the node's data. With "interval", clients
+        /// wait for the disk only once storage.waiting_bytes are buffered, or once a flush has
+        /// taken 10 s.
         sync: SyncMode = Choice(&["always", "interval", "none"]), Preset("\"always\"");
         /// Time between flushes to disk when storage.sync is "interval".
         interval_ms: u64 = UP_TO_AN_HOUR, Preset("100");
         /// Minimum free disk space. With less free space, the node rejects writes but still serves reads. The node preallocates
         /// a quarter of this amount in the file store.reserve.
+        /// A node that rejects writes may still fetch 1/32 of this amount per run from its peers,
+        /// because it must catch up before it can remove expired keys.
         reserve_bytes: u64 = Integer(0, 1 << 50, "bytes"), Preset("268435456");
         /// The only directory in which `replicad snapshot` can create snapshots. It must exist, preferably on a separate disk.
         /// The default is the directory "snapshots" in node.data_dir.
@@ -301,16 +306,21 @@ settings! {
         max_key_bytes: usize = Integer(1, 32 * MIB, "bytes"), Preset("65536");
         /// Maximum size of a value. Command arguments other than keys and values are limited to the larger of max_key_bytes and
         /// max_value_bytes.
+        /// All that one command or transaction sends to one set or hash counts as one value.
         max_value_bytes: usize = Integer(1, 32 * MIB, "bytes"), Preset("1048576");
         /// Maximum number of arguments in one command, including the command name. Also the maximum number of commands in one
         /// transaction.
         max_arguments: usize = Integer(16, 10_000_000, "arguments"), Preset("100000");
         /// Maximum size of one command, and of all commands of one transaction. Larger commands are rejected.
+        /// A transaction counts 64 bytes of overhead per argument and, under a memory limit, 448
+        /// bytes for each key of a command after the first.
         max_frame_bytes: usize = Integer(1024, 4 * GIB, "bytes"), Preset("67108864");
         /// Maximum number of bytes of a rejected command that the node reads and discards to keep the connection usable. If the
         /// command is larger, the node closes the connection.
         max_skipped_bytes: usize = Integer(1024, 64 * GIB, "bytes"), Preset("536870912");
         /// Maximum size of a reply that holds several values, such as a reply to MGET, SMEMBERS, HGETALL, KEYS or EXEC.
+        /// A reply to EXEC counts up to 128 bytes of overhead per element of a collection. It may
+        /// take at most a quarter of limits.max_memory_bytes, or 64 MiB if that is more.
         max_reply_bytes: usize = Integer(1024, 4 * GIB, "bytes"), Preset("268435456");
         /// Maximum number of client connections.
         max_connections: usize = Integer(1, 1_000_000, "connections"), Preset("10000");
@@ -318,6 +328,8 @@ settings! {
         max_connections_per_address: usize = Integer(1, 1_000_000, "connections"), Preset("10000");
         /// Maximum number of wrong passwords from one IP address that may be queued for verification. At the limit, clients
         /// from that address have to wait even if their password is correct.
+        /// The node checks one password at a time against the hash, and addresses take turns. Below
+        /// the limit, it recognises the correct password immediately once any client has sent it.
         max_guesses_per_address: usize = Integer(1, 1_000_000, "passwords"), Preset("16");
         /// Maximum number of commands in flight on one connection. The same limit applies to the keys of multi-key commands in
         /// flight. At the limit, the node pauses reading from the connection.
@@ -342,6 +354,7 @@ settings! {
         /// reads.
         output_buffer_bytes: usize = Integer(1024, GIB, "bytes"), Preset("1048576");
         /// Maximum number of unfinished SCAN, HSCAN and SSCAN cursors that the node remembers. The oldest cursor is evicted first.
+        /// All cursors together take at most 256 MiB.
         scan_cursors: usize = Integer(1, 1_000_000, "cursors"), Preset("4096");
         /// Maximum number of client requests and peer messages in the node's input queue. When the queue is full, the node
         /// rejects requests with an overload error and drops peer messages. Peers retransmit dropped messages.
@@ -374,7 +387,8 @@ settings! {
         /// each range. Above the limit, the node runs a state transfer.
         max_exception_bytes: usize = Integer(1024, GIB, "bytes"), Preset("4194304");
         /// Maximum size of a message between nodes. Use the same value on all nodes. A set, a hash, or all siblings of a key
-        /// must fit in one message, so their size is limited to
+        /// must fit in one message. A member counts 16 bytes of overhead, and a field 32. A key
+        /// above the limit can still be read and made smaller. The limit is
         ///   (peer_frame_bytes - max_key_bytes - chunk_bytes - max_exception_bytes - 64 KiB) / store.replication_factor.
         peer_frame_bytes: usize = Integer(65_536, 4 * GIB - 1, "bytes"), Preset("67108864");
         /// Messages of at least this size use a separate connection to the peer, so that they do not delay small messages.
@@ -392,8 +406,11 @@ settings! {
     /// The section `[timeouts]`: timeouts and intervals.
     #[derive(Debug)]
     pub struct Timeouts in "timeouts" {
-        /// Timeout for a client request, unless the request specifies a shorter one. Keep it below half of the clients' socket
-        /// timeout (5 s in redis-py and go-redis): a client that times out resends the command, which may then run twice.
+        /// Timeout for a client request, unless the request specifies a shorter one. It includes
+        /// the time in the node's input queue, but normally not the wait for the connection's
+        /// earlier commands. A command may wait this long for each of its lock, its read and its
+        /// write. If that exceeds the client's socket timeout (5 s in redis-py and go-redis), the
+        /// client resends the command, which may then run twice.
         request_ms: u64 = UP_TO_AN_HOUR, Preset("2000");
         /// How long the node waits for a peer's reply before it retransmits a message. The wait doubles with each
         /// retransmission, and is longer while replies are slow.
@@ -414,15 +431,19 @@ settings! {
         client_stall_ms: u64 = Integer(1, 24 * HOUR_MS, "milliseconds"), Preset("60000");
         /// The node disconnects a client that has been idle for this long. 0 disables the timeout, which suits connection pools
         /// that keep idle connections open.
+        /// TCP keepalive still disconnects a client whose machine has been silent for 600 s.
         client_idle_ms: u64 = Integer(0, 1000 * HOUR_MS, "milliseconds"), Preset("0");
         #[doc = " Timeout for opening a connection to a peer. Applies separately to each IP \
             address of the peer. The DNS lookup has its own timeout of 30 s."]
+        /// Each attempt resolves the name again, and uses the last working address if that fails.
         connect_ms: u64 = UP_TO_AN_HOUR, Preset("2000");
         /// Timeout for the handshake on a new peer connection, including TLS.
         handshake_ms: u64 = UP_TO_AN_HOUR, Preset("3000");
         /// Interval between heartbeats to each peer.
         heartbeat_ms: u64 = UP_TO_AN_HOUR, Preset("250");
         /// A peer that has been silent for this long is considered unreachable. Must be greater than heartbeat_ms.
+        /// On an idle connection, detection takes one heartbeat_ms longer for every eight peers
+        /// beyond the first eight.
         dead_ms: u64 = Integer(2, HOUR_MS, "milliseconds"), Preset("1500");
         /// Threshold of the phi accrual failure detector. The node routes requests around a connected peer that has been silent
         /// for improbably long: 8 means a probability of 1 in 10^8, estimated from the peer's past message intervals. A false
@@ -440,6 +461,9 @@ settings! {
         drain_ms: u64 = Integer(0, HOUR_MS, "milliseconds"), Preset("0");
         /// Timeout for each of two shutdown steps: completing the requests that peers have forwarded to this node, and sending
         /// the messages that are still queued for peers.
+        /// The node exits without closing its store if the disk completes no operation for 20 s, or
+        /// for this time if it is longer. Loading the store is one operation, so raise this setting
+        /// for a very large store.
         stop_ms: u64 = Integer(0, HOUR_MS, "milliseconds"), Preset("2000");
     }
 
@@ -460,6 +484,9 @@ settings! {
     pub struct Metrics in "metrics" {
         /// Address of the status page and of the HTTP endpoints /metrics, /health and /ready. They have no encryption and no
         /// authentication. If unset, they are disabled.
+        /// On loopback, a browser must use localhost, an IP address or the host given here, which
+        /// prevents DNS rebinding. The port keeps at most 16 connections open, and closes each
+        /// after 30 s.
         listen: #[serde(default)] Option<String> = Address, Example("\"127.0.0.1:7201\"");
     }
 }

@@ -107,12 +107,14 @@ fn per_space(summary: &Summary, value: impl Fn(&SpaceSummary) -> u64) -> [(Label
 fn show_summary(figures: &mut Figures, summary: &Summary) {
     figures.gauge(
         "keys",
-        "Live keys on this node; a key that holds both a string and another type counts twice",
+        "Keys on this node, including expired keys that are not removed yet; a key that holds both \
+         a string and another type counts twice",
         summary.keys as u64,
     );
     figures.gauge(
         "removed_counters",
-        "Deleted counters, sets and hashes whose metadata is still stored",
+        "Deleted counters, sets and hashes whose metadata is stored until every replica has seen \
+         the deletion",
         summary.removed_records as u64,
     );
     let total = |count: fn(&Status) -> usize| {
@@ -249,7 +251,8 @@ fn show_transport(figures: &mut Figures, transport: &Transport) {
     );
     figures.counters(
         "peer_dropped_length",
-        "Messages to the peer dropped because they were empty or too large",
+        "Messages to the peer dropped because they were empty or exceeded \
+         limits.peer_frame_bytes",
         per_peer(|it| it.dropped_length.load(Relaxed)),
     );
     show_lanes(figures, transport);
@@ -327,7 +330,7 @@ fn show_store(figures: &mut Figures, network: &Network) {
     if let Ok(bytes) = store.file_bytes() {
         figures.gauge(
             "storage_file_bytes",
-            "Size of the store file in bytes",
+            "Size of the store file in bytes, without its write-ahead log",
             bytes,
         );
     }
@@ -351,7 +354,7 @@ fn show_commits(figures: &mut Figures, metrics: StoreMetrics) {
     );
     figures.counter(
         "storage_commits_failed",
-        "Commits that failed",
+        "Commits that failed; the node then stops serving",
         metrics.commits_failed,
     );
     figures.counter(

@@ -33,8 +33,8 @@ pub(super) struct ChangeArgs {
     /// Set a node's share of the data, relative to the other nodes. A new node has 100.
     #[arg(long, value_name = "ID=WEIGHT", value_parser = weight)]
     weight: Vec<(NodeId, u32)>,
-    /// Set the number of replicas of each key. Without this flag, a number that equals that of the
-    /// nodes rises with them, up to three, unless a quorum is given.
+    /// Set the number of replicas of each key. Without this flag, a replication factor that equals
+    /// the number of nodes rises with that number, up to three, unless a quorum is given.
     #[arg(long, value_name = "K")]
     replication_factor: Option<u32>,
     /// Set the number of replicas that must store a write at level QUORUM.
@@ -43,7 +43,8 @@ pub(super) struct ChangeArgs {
     /// Set the number of replicas that a read at level QUORUM merges.
     #[arg(long, value_name = "R")]
     read_quorum: Option<u32>,
-    /// Limit the bytes per second that each node copies, for example 500KiB or 64MiB.
+    /// Limit the bytes per second that each node copies, for example 500KiB or 64MiB. The limit
+    /// also applies to later changes, and is 16MiB at first.
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     copy_rate: Option<u64>,
     /// Continue even if too few replicas remain to have every acknowledged write.

@@ -32,8 +32,9 @@ const DEADLOCK_ADVICE: &str = "if the key counts stop growing and these nodes st
 
 #[derive(Debug, Args)]
 pub(super) struct WaitArgs {
-    /// Wait until the change is complete. Shows a progress bar on a terminal, and reconnects if the
-    /// node restarts.
+    /// Wait until the change is complete. Shows a progress bar on a terminal, and reconnects for up
+    /// to ten minutes if the node restarts. Exits with status 1 if the change is cancelled.
+    /// Interrupting the command does not stop the change.
     #[arg(long)]
     pub(super) wait: bool,
     /// Stop waiting after this time and exit with status 1. The change continues.

@@ -29,7 +29,8 @@ pub(super) const PROTOCOL: [ProtocolCounter; 35] = exported! {
     probes_differed: "Anti-entropy probes that found a peer with a different causal context",
     names_given_up:
         "Times a partition started a new incarnation without data loss, because a peer reported \
-         writes or incarnations of it that it did not know",
+         writes or incarnations of it that it did not know; indicates a bug or a compromised \
+         node",
     incarnations_retired:
         "Times a partition drained previous incarnations, that is, received all their surviving \
          writes",
@@ -64,6 +65,8 @@ pub(super) const PROTOCOL: [ProtocolCounter; 35] = exported! {
     deltas_refused: "Deltas that this replica could not merge because it lacked an earlier write",
     keys_expired: "Expired keys that this node removed",
     remains_forgotten: "Deleted counters, sets and hashes whose metadata this node removed",
-    fetched_new_bytes: "Bytes of entries that this node lacked and fetched from its peers",
+    fetched_new_bytes:
+        "Bytes of entries that this node lacked and fetched from its peers; falls when a partition \
+         moves away",
     fetched_duplicate_bytes: "Bytes of fetched entries that this node already had",
 };

@@ -127,7 +127,7 @@ impl RequestMetrics {
         let registry = figures.registry();
         registry.register(
             "requests",
-            "Client commands completed",
+            "Client commands completed; the outcome is ok, or the error code in lower case",
             self.requests.clone(),
         );
         registry.register(
