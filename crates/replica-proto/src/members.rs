@@ -42,11 +42,11 @@ use syncing::Syncing;
 /// The interval of [`Members::handle_tick`].
 pub const TICK_MS: u64 = 100;
 
-/// The members that a leaver dials if all its neighbours leave too. Others replace those that have left.
+/// The most members that a leaving node dials at a time if all its neighbours are leaving too.
 const MOST_SOUGHT: usize = 64;
 
-/// How long a link may be missing before its peer is suspected. The transport has by then waited
-/// for heartbeats too.
+/// How long a link may be down before its peer is suspected. The transport's own timeout comes
+/// before this time.
 const SUSPECT_MS: u64 = 2_000;
 
 /// The longest pause between two suspicions of a member that others can reach.
@@ -56,20 +56,24 @@ const LONGEST_DOUBT_MS: u64 = 64_000;
 const RETRY_MS: u64 = 5_000;
 const REPEAT_MS: u64 = 500;
 
-/// The interval at which the links follow the list. Each change costs four connections.
+/// The interval at which a node adapts its links to the list of members. Each new link costs four
+/// connections.
 const RELINK_MS: u64 = 300;
 
-/// The most time that counts between two ticks. A node that was paused must suspect nobody for that.
+/// The most time that counts between two ticks, so that a node does not suspect its peers because
+/// of its own pause.
 const LONGEST_STEP_MS: u64 = 500;
 
-/// The most links besides the rings' that get changed records. Some transports link all nodes.
+/// The most links outside the rings on which a node sends changed records. Some transports link all
+/// nodes.
 const MOST_FURTHER_LINKS: usize = 12;
 
 /// The most records in a message.
 const MOST_RECORDS: usize = 128;
 
-/// How often another process may overwrite this node's record before it counts as a twin. The
-/// node's previous process may have left a few higher versions behind.
+/// How often another process may overwrite this node's record before it counts as a *twin*: a
+/// running process with the same ID. The node's previous process may have left a few higher
+/// versions behind.
 const MOST_RIVALRIES: u32 = 3;
 
 /// A message between two linked members.
@@ -91,9 +95,10 @@ pub enum Message {
     /// Asks which events the receiver has for all keys.
     AskEvents,
     Events(CausalContext),
-    /// Asks for a member's profile, in this edition or a later one.
+    /// Asks for a member's profile, in the given edition or a later one.
     AskProfile(NodeId, Edition),
-    /// Unlike the other messages, this one may be large, and must not delay them.
+    /// Carries a member's profile. Only this message can be large, and it must not delay the
+    /// others.
     Profile(NodeId, Edition, Arc<Profile>),
 }
 
@@ -124,15 +129,15 @@ pub struct Members {
     now_ms: u64,
     ticked_ms: u64,
     due: Due,
-    /// The revision of the list and its collections, and the number of failing links, that `watched`
-    /// follows from.
+    /// The inputs from which `watched` was computed: the revision of the list and its collections,
+    /// and the number of failing links.
     linked_for: Option<(u64, usize)>,
     /// The round trip to the most distant recent peer.
     round_trip_ms: u64,
     seeds: Vec<Seed>,
     syncing: Syncing,
     profiles: Profiles,
-    /// The members at this node's address that it has suspected for that reason.
+    /// The members that this node has suspected because they have its own address.
     predecessors: BTreeSet<NodeId>,
     rivalries: u32,
     random: u64,
@@ -154,7 +159,8 @@ struct Watch {
 }
 
 impl Members {
-    /// Starts with a list of only this node. A wrong `unix_ms` merely costs a round trip.
+    /// Creates a list with only this node. `unix_ms` is the first version of its record, so a wrong
+    /// time merely costs a round trip to refute an older record.
     pub fn new(own: NodeId, address: Option<String>, unix_ms: u64, random: u64) -> Self {
         let record = Record {
             version: unix_ms,
@@ -292,7 +298,8 @@ impl Members {
         if !self.has_synced() {
             self.advance_syncing(events);
         }
-        // A near seed stays until a distant member is linked, or the node would be cut off meanwhile.
+        // The link to a seed stays until a ring's link is open. If the members are distant, the
+        // node would otherwise be cut off meanwhile.
         let is_in_rings = (self.linked_members()).any(|peer| self.watched.contains_key(&peer));
         let is_needed = |id: &NodeId| {
             self.links
@@ -335,7 +342,8 @@ impl Members {
         let former = std::mem::replace(&mut self.own, own);
         self.rename_profile(former);
         self.rivalries = 0;
-        // The seed that has reported the twin says nothing about the cluster's age.
+        // The seed's reply has only revealed the duplicate ID, so it does not count as a sign that
+        // the cluster has data.
         self.syncing.latest_sign_ms = None;
         self.publish();
     }
@@ -371,7 +379,7 @@ impl Members {
     fn refute(&mut self, record: &Record) {
         let is_rival = record.state == State::Alive && record.boot_id != self.record.boot_id;
         self.rivalries = self.rivalries.saturating_add(is_rival.into());
-        // Twins would outbid each other for ever.
+        // Two processes with one ID would raise each other's versions for ever.
         if !(is_rival && self.has_twin()) && self.record.state == State::Alive {
             self.raise_above(record.version);
         }

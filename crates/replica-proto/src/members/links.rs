@@ -1,4 +1,4 @@
-//! The open links of a node, and the distance of their peers, which all its times follow.
+//! The open links of a node, and the round-trip times to their peers, which extend all timeouts.
 
 use super::{Members, Message, TICK_MS};
 use crate::api::NodeId;
@@ -6,10 +6,11 @@ use crate::api::NodeId;
 /// How long a seed or a former member is dialled, and how long the resulting link stays.
 const CONTACT_MS: u64 = 3_000;
 
-/// The round trips in which a link opens: those of TCP, TLS and our handshake, in each direction.
+/// The round trips that opening a link takes: those of TCP, TLS and our handshake, in each
+/// direction.
 const OPENING_ROUND_TRIPS: u64 = 8;
 
-/// A longer round trip comes from a pause, and is no distance.
+/// The longest round trip that counts. A longer one comes from a pause, not from the distance.
 const LONGEST_ROUND_TRIP_MS: u64 = 2_000;
 
 /// What is known about the other end of a link.
@@ -17,7 +18,8 @@ const LONGEST_ROUND_TRIP_MS: u64 = 2_000;
 pub(super) enum Link {
     /// The peer has sent no message yet. It may be loading its data.
     New,
-    /// The peer takes part. Its shortest round trip ignores pauses and queues.
+    /// The peer takes part in the protocol. Only its shortest round trip is kept, to exclude pauses
+    /// and queues.
     Member { round_trip_ms: Option<u64> },
 }
 
@@ -59,7 +61,8 @@ impl Members {
     }
 
     pub(super) fn note_pong(&mut self, peer: NodeId, sent_ms: Option<u64>, longest_ms: u64) {
-        // This node may be about to dial the peer's distant members.
+        // Allow for the peer's longest round trip too, because this node may soon dial the same
+        // members.
         self.round_trip_ms = self
             .round_trip_ms
             .max(longest_ms.min(LONGEST_ROUND_TRIP_MS));
@@ -78,7 +81,8 @@ impl Members {
         }
     }
 
-    /// Takes the reply of a seed for a first measurement. It has needed one direction of a link.
+    /// Estimates the round trip from the time that a seed took to reply. That time includes opening
+    /// one direction of a link.
     pub(super) fn note_seed_reply(&mut self, elapsed_ms: u64) {
         let ms = sample_ms(elapsed_ms, OPENING_ROUND_TRIPS / 2);
         self.round_trip_ms = self.round_trip_ms.max(ms);
@@ -101,8 +105,8 @@ impl Members {
         }
     }
 
-    /// Adopts the longest round trip of the links. A longer one of a closed link fades by a millisecond
-    /// per tick, because its peer may be connecting again.
+    /// Sets the round-trip estimate to the longest of the open links. A higher estimate from a
+    /// closed link falls by only a millisecond per tick, because that peer may be reconnecting.
     pub(super) fn follow_distance(&mut self, step_ms: u64) {
         let faded_ms = self.round_trip_ms.saturating_sub(step_ms.div_ceil(TICK_MS));
         self.round_trip_ms = self.measured_round_trips().fold(faded_ms, u64::max);
@@ -140,7 +144,8 @@ impl Members {
     }
 }
 
-/// Returns the time of one of several round trips. A tick between two readings of the clock is none.
+/// Returns the time of one round trip, given that `round_trips` took `elapsed_ms`. One tick is
+/// subtracted, because the clock advances in ticks.
 fn sample_ms(elapsed_ms: u64, round_trips: u64) -> u64 {
     (elapsed_ms.saturating_sub(TICK_MS) / round_trips).min(LONGEST_ROUND_TRIP_MS)
 }

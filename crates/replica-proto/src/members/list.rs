@@ -14,7 +14,8 @@ use crate::api::NodeId;
 /// How long a member may be suspected before it counts as down.
 const DOWN_MS: u64 = 7_000;
 
-/// The same for a member whose address another has taken over. A running one has time to refute that.
+/// How long a member may be suspected if another member has taken over its address. A member that
+/// still runs can refute the suspicion in this time.
 const REPLACED_MS: u64 = 500;
 
 /// How long a former member is remembered. After a longer partition, only a seed joins the sides.
@@ -45,10 +46,10 @@ pub(super) enum State {
 /// fields matters.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Record {
-    /// Only the node itself raises it.
+    /// The version of the record, which only the node itself raises.
     pub(super) version: u64,
     pub(super) state: State,
-    /// Tells the processes with one ID apart.
+    /// A random number that distinguishes the processes with one ID.
     pub(super) boot_id: u32,
     pub(super) has_synced: bool,
     pub(super) address: Option<String>,
@@ -98,7 +99,7 @@ enum Verdict {
 }
 
 impl Record {
-    /// Returns whether a peer may send this record.
+    /// Returns whether the record is well-formed, as one from a peer must be.
     pub(super) fn is_valid(&self) -> bool {
         self.address.as_deref().is_none_or(is_address)
     }
@@ -110,7 +111,8 @@ impl Record {
         }
     }
 
-    /// Returns whether digests cover the record. Others are forgotten at different times.
+    /// Returns whether digests cover the record. They omit the records that nodes forget at
+    /// different times.
     fn is_compared(&self) -> bool {
         self.state == State::Alive
     }
@@ -212,8 +214,8 @@ impl List {
         Some((*id, self.get(*id)?))
     }
 
-    /// Merges a peer's record. One that only says that an unknown node is gone is ignored, so
-    /// peers cannot hand a forgotten record back.
+    /// Merges a peer's record. Ignores a record that only says that an unknown node is gone, so
+    /// that peers cannot bring back a forgotten record.
     pub(super) fn merge(&mut self, id: NodeId, record: Record, now_ms: u64) -> Merge {
         match self.get(id) {
             Some(known) if *known > record => return Merge::Outdated(known.clone()),
@@ -227,7 +229,7 @@ impl List {
         Merge::Changed
     }
 
-    /// Suspects a member. Returns whether that is news.
+    /// Marks a member as suspected. Returns whether that has changed its record.
     pub(super) fn suspect(&mut self, id: NodeId, now_ms: u64) -> bool {
         let Some(alive) = self.get(id).filter(|it| it.state == State::Alive) else {
             return false;
@@ -266,8 +268,8 @@ impl List {
         self.revision += 1;
     }
 
-    /// Declares the suspected members down that have long been so, or whose address another member has
-    /// taken over. Forgets old records.
+    /// Declares a suspected member down if the suspicion has lasted long enough, or if another
+    /// member has taken over its address. Also forgets old records.
     pub(super) fn expire(&mut self, allowance_ms: u64, now_ms: u64) {
         let is_replaced = |id| {
             let address = self.get(id).and_then(|it| it.address.as_deref());

@@ -10,23 +10,23 @@ const LONGEST_PAUSE_MS: u64 = 1_000;
 /// A seed that has restarted thus hears of the cluster before it takes itself for a new one.
 const REMINDER_MS: u64 = 1_000;
 
-/// Any other member asks every so many seconds, or as many as there are members. Its seeds then get
-/// about one further request a second from the whole cluster.
+/// The least seconds between the requests of any other member. In a larger cluster, the pause is
+/// one second per member, so that the seeds get about one request a second in total.
 const LEAST_SECONDS: usize = 2;
 
 /// How many addresses of a name a node asks while it is alone. With a single one, nodes that start
 /// together could form several clusters.
 const FIRST_ADDRESSES: usize = 3;
 
-/// The schedule of one name.
+/// When to ask one seed, whose name may resolve to several addresses.
 #[derive(Debug, Clone)]
 pub(super) struct Seed {
     pause_ms: u64,
-    /// When a node that is alone asks next, and when any node does. `None` during a request.
+    /// When to ask the seed next: if this node is alone, and in any case. `None` during a request.
     due_ms: Option<(u64, u64)>,
 }
 
-/// Tells the driver to ask some random addresses of a name.
+/// A request that the driver must send to some random addresses of one seed.
 #[derive(Debug, Clone, Copy)]
 pub struct SeedRequest {
     /// The position of the name among the seeds.
@@ -35,7 +35,7 @@ pub struct SeedRequest {
 }
 
 impl Members {
-    /// Sets the number of names that the node asks.
+    /// Sets the number of seeds that the node asks.
     pub fn set_seeds(&mut self, count: usize) {
         let seed = Seed {
             pause_ms: TICK_MS,

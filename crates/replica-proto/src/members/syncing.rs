@@ -1,7 +1,7 @@
 //! Finds out when a node has first caught up with its cluster, or has *synced*.
 //!
-//! The node asks suitable peers which events they have, and waits until it has those of one. Unlike
-//! equal digests, this comes true under constant writes.
+//! The node asks suitable peers which events they have, and waits until it has all events of one
+//! peer. Waiting for equal digests instead could take for ever under constant writes.
 
 use crdt::causal::CausalContext;
 use litemap::LiteMap;
@@ -10,10 +10,10 @@ use super::list::{Record, State};
 use super::{Events, Link, Members, Message, REPEAT_MS, take_due};
 use crate::api::NodeId;
 
-/// How long a node looks for a member that has synced, before it takes the cluster for new.
+/// How long a node looks for a member that has synced, before it concludes that the cluster is new.
 const FOUNDING_MS: u64 = 5_000;
 
-/// What a node keeps until it has synced.
+/// The state that a node needs only until it has synced.
 #[derive(Debug, Default)]
 pub(super) struct Syncing {
     /// The first reply of each asked peer. One peer is not enough, because it may have the only
@@ -48,7 +48,7 @@ impl Members {
 
     /// Asks the next peer for its events, and publishes that the node has synced once it has.
     pub(super) fn advance_syncing(&mut self, events: Events<'_>) {
-        // The last synced member may leave only to restart.
+        // If the last synced member leaves, it may only be restarting, so the wait begins anew.
         if self.has_synced_member() {
             self.syncing.latest_sign_ms = Some(self.now_ms);
         }
@@ -77,8 +77,8 @@ impl Members {
         }
     }
 
-    /// Replies with this node's events, unless the peer would wrongly take them for the cluster's. It
-    /// then asks again.
+    /// Replies with this node's events, unless the peer would mistake them for the cluster's data.
+    /// A peer without a reply asks again.
     pub(super) fn tell_events(&mut self, to: NodeId, events: Events<'_>) {
         if self.has_synced() || !self.may_know_of_data() {
             self.messages.push((to, Message::Events(events())));
