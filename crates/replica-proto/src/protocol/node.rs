@@ -500,7 +500,7 @@ impl<P: Policy> Node<P> {
         for partition in self.partitions.values_mut() {
             partition.handle_gossip_peer(node, is_peer);
         }
-        // A late message may have brought back the state of any former peer.
+        // A late message may have recreated the state of any former peer.
         let partition = self.partitions.values().next();
         if let Some(partition) = partition.filter(|_| !is_peer && self.config.gossip.is_some()) {
             self.flow.links.retain(&|peer| partition.has_peer(peer));

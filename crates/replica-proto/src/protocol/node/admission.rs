@@ -1,4 +1,4 @@
-//! Starting a request once there is room for it. See [`flow`](super::flow).
+//! Starting a request once [`flow`](super::flow) control admits it.
 
 use super::flow::{
     Demand, HEADER_BYTES, Needs, Parked, Patience, Pressure, Queue, Signal, Size, Ticket,
@@ -40,7 +40,8 @@ impl<P: Policy> Node<P> {
         self.queue.pressure(now.elapsed_ms)
     }
 
-    /// Lowers the bytes that may always be in flight, so that a small simulation fills its links.
+    /// Lowers the number of bytes that may always be in flight, so that a small simulation fills
+    /// its links.
     #[cfg(feature = "sim")]
     #[doc(hidden)]
     pub fn set_least_room(&mut self, bytes: Option<usize>) {
@@ -97,7 +98,7 @@ impl<P: Policy> Node<P> {
         if self.queue.is_empty() {
             return;
         }
-        // A request that starts adds none to the queue.
+        // The queue can be moved out meanwhile, because starting a request queues no other.
         let mut queue = std::mem::replace(&mut self.queue, Queue::new(&self.config, 0));
         let mut round = queue.round();
         let mut demand = Demand::default();
@@ -154,8 +155,8 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         // The partition would report a storage failure, which leaves the outcome of a write
-        // unknown. This request has not started, so another replica can take it. A leaver takes
-        // no further write either.
+        // unknown. This request has not started, so another replica can take it. A node that is
+        // shutting down also takes no further write.
         let state = self.partition(ticket.partition).map(Partition::state);
         let has_failed =
             matches!(ticket.origin, Origin::Peer(_)) && state == Some(State::StorageFailed);

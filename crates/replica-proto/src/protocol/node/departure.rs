@@ -3,8 +3,9 @@
 //! **Invariant:** a node leaves only after, for each of its partitions, a replica that was not leaving
 //! has reported all the events that the node had when it stopped taking writes.
 //!
-//! That replica may begin to leave a moment later. It then hands those events on under the same rule.
-//! A leaver reports nothing, so no two nodes rely on each other, and each chain ends at a node that stays.
+//! That replica may begin to leave a moment later. It then hands those events on under the same
+//! rule. A node that is leaving reports nothing, so no two nodes rely on each other, and each chain
+//! ends at a node that stays.
 
 use bytes::Bytes;
 use crdt::store::Knowledge;
@@ -17,10 +18,10 @@ use super::{Node, NodeMessage, NodeOutput};
 use crate::api::{Config, NodeId, PartitionId, Policy};
 use crate::protocol::{HintMessage, Message, Now, Partition, State};
 
-/// The time between two questions to a replica that replies.
+/// The time between two queries to a replica that replies.
 const ASK_AGAIN_MS: u64 = 50;
 
-/// How long a leaver waits for a first reply, or for a replica that does not serve.
+/// How long a leaving node waits for a first reply, or for a replica that does not serve.
 const PATIENCE_MS: u64 = 5_000;
 
 /// How far a [leaving](Node::handle_leave) node has handed over its data. Later variants are worse.
@@ -43,22 +44,23 @@ pub enum Parting {
     Ask {
         /// The partition.
         partition: PartitionId,
-        /// Differs between the contexts of one node, also across its restarts.
+        /// Identifies `knowledge` among the causal contexts of one node, also across its restarts.
         number: u64,
-        /// The leaver's causal context.
+        /// The causal context of the leaving node.
         knowledge: Arc<Knowledge<Bytes>>,
     },
     /// Reports what the sender has committed of the context `number`.
     Report {
         /// The partition.
         partition: PartitionId,
-        /// The number in the question.
+        /// The number in the `Ask` that this report replies to.
         number: u64,
         /// Whether the sender serves, and has all of the context.
         has_all: bool,
         /// Whether the sender serves.
         serves: bool,
-        /// The events that it lacks, and the chunks that it has copied. Either shows progress.
+        /// The number of events that the sender lacks, and of chunks that it has copied. A change
+        /// in either shows progress.
         progress: (u64, u64),
     },
     /// Reports that the sender leaves too.
@@ -71,7 +73,7 @@ pub(super) struct Leaver {
     targets: LiteMap<PartitionId, Target>,
     /// The peers that leave too.
     declined: BTreeSet<NodeId>,
-    /// The number of hints that staying replicas lack, and since when.
+    /// The number of hints that the staying replicas lack, and when that number last changed.
     hints: (usize, u64),
     last_number: u64,
     pub(super) due_ms: u64,
@@ -82,13 +84,14 @@ pub(super) struct Leaver {
 struct Target {
     number: u64,
     knowledge: Arc<Knowledge<Bytes>>,
-    /// The node's latest own event in there. A request that began earlier can still add one.
+    /// The counter of this node's latest own event among those events. A request that began before
+    /// the shutdown can still add one.
     own_counter: u64,
     is_met: bool,
     takers: LiteMap<NodeId, Taker>,
 }
 
-/// A replica that has been asked.
+/// A replica that was asked to take over the data.
 #[derive(Debug)]
 struct Taker {
     progress: Option<(u64, u64)>,
@@ -138,7 +141,7 @@ impl Leaver {
         states.max().unwrap_or(Departure::NobodyStays)
     }
 
-    /// Forgets what `peer` has said, because it may have restarted.
+    /// Forgets the reports of `peer`, because it may have restarted.
     pub(super) fn forget(&mut self, peer: NodeId) {
         self.declined.remove(&peer);
         for (_, target) in &mut self.targets {
@@ -166,7 +169,7 @@ impl<P: Policy> Node<P> {
         states.chain([of_hints]).max()
     }
 
-    /// Asks the replicas that stay for what they have, unless they were asked a moment ago.
+    /// Asks the staying replicas which events they have, unless they were asked a moment ago.
     pub(super) fn advance_departure(&mut self) {
         let now_ms = self.now.elapsed_ms;
         let first_number = self.forwards.boot_id();
@@ -271,7 +274,8 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Fetches what the leaver `from` has in `knowledge`, and reports how much of it is here.
+    /// Fetches the events in `knowledge` from the leaving node `from`, and reports how many of them
+    /// this node has.
     fn take_over(
         &mut self,
         from: NodeId,

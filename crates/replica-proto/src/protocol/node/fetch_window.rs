@@ -7,11 +7,11 @@ use crate::protocol::partition::catch_up::MOST_PARTS;
 use crate::protocol::partition::fetch::{Ending, LARGE_BYTES, Progress, Timeout};
 use crate::protocol::{Now, State};
 
-/// The least room that a request takes. The least window holds two.
+/// The least room that a request takes. The smallest window holds two such requests.
 const LEAST_REQUEST_BYTES: usize = 2 * LEAST_BYTES;
 
-/// A request takes room for one further chunk for each such part of its round trip. A near source
-/// needs none, and each would delay the clients of both nodes.
+/// A request takes room for one further chunk for each period of this length in its round trip. A
+/// near source needs no further chunk, which would only delay the clients of both nodes.
 const MS_PER_CHUNK: u64 = 5;
 
 /// The room for *bulk requests*: those for chunks, for the rest of a partial reply, and for the writes
@@ -73,7 +73,8 @@ impl<P: Policy> Node<P> {
 
         let limit = self.window.room.limit(rule, now_ms);
         let share = (limit / MOST_PARTS.min(requests + waiting.len())).max(LEAST_REQUEST_BYTES);
-        // The least room must not let a slow link with small chunks ask for several.
+        // Only bytes that have arrived count here. The minimum room would let a slow link with
+        // small chunks ask for several.
         let arrived = self.window.room.acknowledged(rule, now_ms);
         let share = share.min(arrived.max(self.config.chunk_bytes));
         // Each request and each reply waits for a commit. A gossip node has no second partition that
@@ -123,7 +124,8 @@ impl<P: Policy> Node<P> {
                 };
                 self.note_progress(source, progress);
             }
-            // Otherwise many small partitions would take turns two at a time.
+            // Even a small reply widens the room, or many small partitions would fetch only two at
+            // a time.
             Ending::Replied { .. } => self.window.room.widen(LEAST_REQUEST_BYTES, rule, now_ms),
             // Otherwise each partition would occupy the window for a timeout of its own.
             Ending::TimedOut => {

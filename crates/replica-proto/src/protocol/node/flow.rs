@@ -1,6 +1,7 @@
 //! Flow control: a node keeps no more in flight than was acknowledged recently.
 //!
-//! That one rule is the [`Room`]. A request that meets a full link takes this path:
+//! A [`Room`] is such a limit on the bytes in flight, and its *span* is the period whose
+//! acknowledgements count. A request that meets a full link takes this path:
 //!
 //! 1. It states its [`Needs`] once, and [`Flow`] looks for room: on the [link] to each peer, which
 //!    the peer's acknowledgements free, and in a [window](windows), which the request's end frees.
@@ -40,11 +41,11 @@ use windows::Windows;
 /// The approximate size of a request or a write without its key and value.
 pub(super) const HEADER_BYTES: usize = 128;
 
-/// All the room that a node's requests can take.
+/// The limits on a node's requests in flight: one for each link, and the windows.
 pub(super) struct Flow {
     pub(super) links: Links,
     pub(super) windows: Windows,
-    /// The links at which a waiting request of a level and a size has its turn.
+    /// The links whose next free room is reserved for a waiting request of this level and size.
     turns: Vec<(NodeId, Level, Size)>,
     own: NodeId,
 }

@@ -16,7 +16,7 @@ use crate::protocol::resending::{Resending, Unacknowledged};
 use avoided::Avoided;
 use pending::Pending;
 
-/// The latest reply makes up this part of the average size of a reply.
+/// The weight of the latest reply in the average size of a reply is one part in this many.
 const REPLY_SAMPLES: usize = 4;
 
 /// The requests that this node has forwarded.
@@ -170,7 +170,7 @@ impl<P: Policy> Forwards<P> {
         self.pending.get(&number).map(|pending| pending.request)
     }
 
-    /// Forwards a request to the [chosen](Avoided::choose) owner.
+    /// Forwards a request to the [chosen](Avoided::choose) replica.
     pub(super) fn start(
         &mut self,
         (request, forwarded): (RequestId, Request<P::Write>),

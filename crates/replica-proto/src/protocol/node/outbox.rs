@@ -1,4 +1,4 @@
-//! The one order in which a node's messages take the room on their links.
+//! The order in which a node sends its messages when a link is full.
 //!
 //! Control messages need no room, and go at once. The messages that a request awaits get room first.
 //! Pushes get the rest, and those that follow each other closely are [collected] meanwhile.
@@ -28,7 +28,7 @@ pub(super) struct Outbox<P: Policy> {
     deferred: Vec<(NodeId, MessageOf<P>)>,
 }
 
-/// The way to one peer.
+/// The sending state for one peer.
 struct Way<'a, P: Policy> {
     to: NodeId,
     link: &'a mut Link,

@@ -28,7 +28,7 @@ impl Flow {
         };
         let (fastest_ms, is_fastest_slow) = replicas.iter().map(|node| judge(*node)).min()?;
         let margin_ms = (2 * fastest_ms).min(rule.span_ms / 2).max(rule.resend_ms);
-        // A replica's own report of slowness is no chance delay, so it gets no margin.
+        // A replica that reports itself as slow gets no margin, because that delay is not random.
         replicas.iter().copied().find(|node| {
             let (ms, is_slow) = judge(*node);
             ms <= fastest_ms + margin_ms && (is_fastest_slow || !is_slow)
@@ -47,7 +47,7 @@ impl Flow {
         self.links.touch(charge.node).lane(charge.size).response_ms
     }
 
-    /// Gives a replica a fresh start after a pause.
+    /// Forgets the measured delays of `node`, so that it can be chosen again after a pause.
     pub(crate) fn forget_delays(&mut self, node: NodeId) {
         let link = self.links.touch(node);
         link.slowness.until_ms = 0;

@@ -1,4 +1,4 @@
-//! Finding room for a request.
+//! Deciding whether a request may start, and which links and window it then counts against.
 
 use smallvec::SmallVec;
 
@@ -27,7 +27,7 @@ pub(crate) struct Needs {
 pub(crate) struct Demand {
     /// The peers that get its messages, and the bytes that each gets.
     links: SmallVec<[(NodeId, usize); 8]>,
-    /// Its place in a window, if this node coordinates it and waits for other replicas.
+    /// The request's share of a window, if this node coordinates it and waits for other replicas.
     charge: Option<Charge>,
 }
 
@@ -79,7 +79,8 @@ impl Flow {
         (replica, owners): (NodeId, &[NodeId]),
         now_ms: u64,
     ) -> Option<Demand> {
-        // A write cannot leave a replica that turns out to hang, so it waits for a sign of life.
+        // A write cannot move on from a replica that turns out to hang, so it first waits for a
+        // recent acknowledgement.
         if let Some(link) = self.links.get(replica).filter(|_| ticket.is_write)
             && let Some(age_ms) = link.age_ms(now_ms)
         {
@@ -118,12 +119,13 @@ impl Flow {
         demand.charge
     }
 
-    /// Lets the waiting requests take their turns afresh.
+    /// Drops the reservations of all waiting requests, which then make new ones.
     pub(crate) fn forget_turns(&mut self) {
         self.turns.clear();
     }
 
-    /// Lets a waiting request keep its turn at `peers`, unless one of them has stalled.
+    /// Reserves the next free room at `peers` for a waiting request, unless one of them has
+    /// stalled.
     ///
     /// Later requests would otherwise take each link's room as soon as it opens, and one that needs
     /// two full links would never find room at both.

@@ -6,7 +6,8 @@ use std::ops::Range;
 use super::parked::Parked;
 use super::room::{MOST_BYTES, Room, Rule};
 
-/// A mark follows each such part of the room, so that the room is freed as the messages arrive.
+/// The number of marks in a full room. A *mark* asks the peer to acknowledge the messages before
+/// it, so several free the room gradually.
 const MARKS_PER_ROOM: usize = 8;
 
 /// Why a message that needs room is sent. The first kind gets room first.
@@ -34,11 +35,12 @@ pub(super) struct Lane {
     /// The bytes of the requests that have started since the node last took its outputs.
     pub(super) reserved: usize,
     held: [Held; 2],
-    /// When the awaited messages of the latest drops were produced. A timeout has four spans.
+    /// For each of the latest drops, the period in which its awaited messages were produced. Four
+    /// suffice, because a request timeout has four spans.
     pub(super) dropped_ms: [Range<u64>; 4],
     /// The time and the delay of the latest acknowledgement of any bytes.
     latest: Option<(u64, u64)>,
-    /// The delay of that acknowledgement, or of a later reply to a forwarded request.
+    /// The delay of the latest acknowledgement, or of a later reply to a forwarded request.
     ///
     /// Time alone does not clear it, because a write that tried a slow replica again could fail, and
     /// must not be repeated elsewhere.
@@ -60,7 +62,7 @@ struct Mark {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sample {
     pub(super) delay_ms: u64,
-    /// The bytes in flight before the mark. A bare mark says nothing about the peer's speed.
+    /// The bytes in flight before the mark. A mark without any says nothing about the peer's speed.
     pub(super) bytes: usize,
 }
 
@@ -93,7 +95,7 @@ impl Lane {
     }
 
     pub(super) fn hold(&mut self, traffic: Traffic, message: Parked, bytes: usize, now_ms: u64) {
-        // A span empties about one room, so further bytes would be dropped anyway.
+        // The link carries about one room in a span, so further bytes would be dropped anyway.
         if self.held[traffic as usize].bytes > 4 * MOST_BYTES {
             self.drop_all(traffic);
         }
@@ -147,8 +149,8 @@ impl Lane {
         self.produced_ms = self.produced_ms.max(produced_ms);
     }
 
-    /// Returns whether the messages so far need a mark. If no other follows, they must not keep much
-    /// of the least room.
+    /// Returns whether the unmarked messages need a mark. If no message follows (`is_last`), they
+    /// need one sooner, so that they do not occupy much of the minimum room.
     pub(super) fn is_mark_due(&mut self, is_last: bool, rule: Rule, now_ms: u64) -> bool {
         let marked = self.unmarked * MARKS_PER_ROOM;
         marked > rule.least_bytes && (is_last || marked > self.room.limit(rule, now_ms))
@@ -166,8 +168,8 @@ impl Lane {
         });
     }
 
-    /// Returns the number of the latest mark if it is time to send it again, because it or its
-    /// acknowledgement may be lost. The pauses grow with the silence.
+    /// Returns the number of the latest mark if it is time to repeat it, because the mark or its
+    /// acknowledgement may be lost. The interval grows the longer the peer is silent.
     pub(super) fn take_repetition(&mut self, resend_ms: u64, now_ms: u64) -> Option<u64> {
         if now_ms < self.marked_ms + resend_ms.max(self.oldest(now_ms)?.delay_ms / 4) {
             return None;

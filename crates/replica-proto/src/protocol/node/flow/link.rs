@@ -1,4 +1,4 @@
-//! The one record of a peer: the two lanes to it, and all that is known about its speed.
+//! The flow control state of one peer: the two lanes to it, and the measurements of its speed.
 //!
 //! Anti-entropy yields on a *congested* link. Forwarded requests avoid a *stalled* peer. If a peer
 //! *lags*, sloppy requests use stand-ins, and forwarded requests that are safe to repeat move on. A
@@ -11,7 +11,7 @@ use super::room::{Rule, Size};
 use super::signal::Signal;
 use crate::protocol::resending::transit_ms;
 
-/// A link is congested if its queue takes this part of a span.
+/// A link is congested if its queueing delay exceeds the span divided by this number.
 const CONGESTED_DIVISOR: u64 = 4;
 
 pub(crate) struct Link {
@@ -20,9 +20,10 @@ pub(crate) struct Link {
     next_mark: u64,
     /// When the peer last acknowledged a mark, if it has.
     acknowledged_ms: Option<u64>,
-    /// That time, or when the link began to wait for an acknowledgement.
+    /// When the peer last acknowledged a mark, or when the link began to wait for an
+    /// acknowledgement.
     progress_ms: u64,
-    /// Whether the link has given up its marks, and the peer has sent nothing since.
+    /// Whether the link has stopped waiting for its marks, and the peer has sent nothing since.
     is_silent: bool,
     /// The shortest time in which the peer has acknowledged anything, and has committed any bytes.
     pub(super) round_trip_ms: u64,
@@ -42,7 +43,7 @@ pub(crate) struct Link {
     pub(crate) collects_until_ms: u64,
 }
 
-/// A delay that counts for a while.
+/// A reported delay, which expires after a while.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Report {
     pub(super) delay_ms: u64,
@@ -50,7 +51,8 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// A short wait is no reason to leave a replica. A long one outlasts any fresh acknowledgement.
+    /// Records a delay for one request timeout, even if faster acknowledgements follow. Ignores a
+    /// short delay, which is no reason to avoid a replica.
     pub(super) fn note_if_long(&mut self, delay_ms: u64, rule: Rule, now_ms: u64) {
         if delay_ms > rule.span_ms / 2 {
             self.delay_ms = delay_ms.min(rule.timeout_ms);
@@ -163,7 +165,7 @@ impl Link {
             if self.shows_limit(sample) || rate(sample) > self.bytes_per_second {
                 self.bytes_per_second = rate(sample);
             }
-            // What a slow link explains is no distance.
+            // The time that the bytes take on a slow link does not count as distance.
             let distance_ms = sample.delay_ms.saturating_sub(transit_ms(sample.bytes));
             self.distance_ms = self.distance_ms.min(distance_ms);
             self.rule = self.rule.at_distance(self.distance_ms);
@@ -255,7 +257,7 @@ impl Link {
         delay_ms > self.distance_ms.min(span_ms) + span_ms / CONGESTED_DIVISOR
     }
 
-    /// Returns whether the link has carried no more than `sample` because it could not.
+    /// Returns whether `sample` measures the link's capacity, and not merely the load.
     fn shows_limit(&self, sample: Sample) -> bool {
         sample.bytes >= self.rule.least_bytes && self.is_late(sample.delay_ms)
     }

@@ -158,8 +158,8 @@ impl Links {
             .note_if_long(delay_ms, rule, now_ms);
     }
 
-    /// Records that entries which this node lacked have taken `total_ms` to arrive. What the distance
-    /// or the slowness of their `source` explains says nothing about this node.
+    /// Records that fetching missing entries has taken `total_ms`. The usual delay of their
+    /// `source` is subtracted, because it does not show that this node is slow.
     pub(crate) fn note_fetch(&mut self, source: NodeId, total_ms: u64, now_ms: u64) {
         let usual_ms = self
             .get(source)
@@ -255,8 +255,8 @@ impl Links {
         }
     }
 
-    /// Returns how long messages take to reach this node, if that is long. One complaint is not
-    /// enough, because a node with a slow disk finds all others slow.
+    /// Returns how long messages take to reach this node, if that is long. A report from one peer
+    /// is not enough, because a node with a slow disk finds all others slow.
     fn own_slowness_ms(&self, now_ms: u64) -> Option<u64> {
         let links = self.links.values();
         let mut delays_ms: Vec<u64> = links.filter_map(|it| it.complaint.at(now_ms)).collect();

@@ -2,7 +2,8 @@
 
 use std::any::Any;
 
-/// A value that waits for room. Only the code that has parked it knows its type.
+/// A type-erased request or message that waits for room. Only the code that stored it knows its
+/// type.
 #[derive(Debug)]
 pub(crate) struct Parked(Box<dyn Any + Send + Sync>);
 

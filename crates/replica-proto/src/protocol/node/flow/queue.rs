@@ -16,13 +16,14 @@ use crate::protocol::node::Origin;
 /// The most bytes of keys and values that wait.
 const MOST_BYTES: usize = 256 << 20;
 
-/// A request is urgent after this part of its timeout, and is refused after twice as long.
+/// A request is urgent after its timeout divided by this number, and is refused after twice as
+/// long.
 const URGENT_DIVISOR: u64 = 3;
 
-/// Even under overload, a request may wait for this part of its timeout.
+/// Even under overload, a request may wait for its timeout divided by this number.
 const OVERLOADED_DIVISOR: u64 = 8;
 
-/// While requests wait, a node reviews them after this part of the retransmission timeout.
+/// While requests wait, a node reviews them this many times per retransmission timeout.
 const REVIEW_DIVISOR: u64 = 10;
 
 /// How long a request may wait for room. Only for `replica-runtime`.
@@ -30,7 +31,7 @@ const REVIEW_DIVISOR: u64 = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Patience {
-    /// Nothing was spent on the request, so an overloaded node refuses it early.
+    /// No work was spent on the request yet, so an overloaded node refuses it early.
     New,
     /// A refusal would waste earlier work: a forwarded value, or the call's previous request.
     Invested,
@@ -43,11 +44,12 @@ pub enum Patience {
 pub struct Pressure {
     /// The number of those requests.
     pub waiting: usize,
-    /// For how long the oldest has waited.
+    /// How long the oldest request has waited.
     pub longest_wait_ms: u64,
-    /// Whether a request has recently waited in vain, so that the node refuses others early.
+    /// Whether a request has recently timed out in the queue, so that the node refuses others
+    /// early.
     pub is_overloaded: bool,
-    /// Whether the latest request to leave the queue was refused for that reason.
+    /// Whether the latest request to leave the queue was refused because of overload.
     pub is_refusing: bool,
 }
 
@@ -69,8 +71,8 @@ pub(crate) struct Ticket {
 /// one level that read or write, and whose sizes have the same power of four.
 type Class = (u8, bool, u32);
 
-/// The requests that need the same room, so that none starts before the first. A forwarded read also
-/// needs room at the node that gets the reply.
+/// A *line*: the requests that need the same room, and therefore start in order. A forwarded read
+/// also needs room at the node that gets the reply.
 type Line = (Class, PartitionId, Option<NodeId>);
 
 /// The order in which the requests of a class get room: by time, and then by their unique number.
@@ -83,7 +85,8 @@ pub(crate) struct Round(LiteMap<Class, BTreeSet<(Turn, Line)>>);
 struct Backlog {
     /// The bytes that wait count as in flight, and those that have started as acknowledged.
     room: Room,
-    /// Until when the class counts as overloaded, because one of its requests has waited in vain.
+    /// Until when the class counts as overloaded, because one of its requests has timed out in the
+    /// queue.
     overloaded_until_ms: u64,
 }
 
@@ -107,7 +110,7 @@ impl Ticket {
         (now_ms + self.timeout_ms).saturating_sub(self.deadline_ms)
     }
 
-    /// Returns whether the request has waited so long that it settles for less.
+    /// Returns whether the request has waited so long that room at a quorum suffices to start it.
     pub(super) const fn is_urgent(&self, now_ms: u64) -> bool {
         self.waited_ms(now_ms) > self.timeout_ms / URGENT_DIVISOR
     }
@@ -284,10 +287,10 @@ impl Queue {
     /// Fails a request that has waited too long to start. One that `is_arriving` has waited in the
     /// driver's own queue, whose length is unknown.
     ///
-    /// The longest wait outlasts a burst or a stall. Once a request has waited in vain, the load may
-    /// exceed the capacity, and each later one would start just too late. The node then refuses the
-    /// oldest while their class has a long backlog, until it has refused none for half a timeout.
-    /// Clients that await their calls leave a short backlog.
+    /// The longest wait outlasts a burst or a stall. Once a request has timed out here, the load
+    /// may exceed the capacity, and each later one would start just too late. The node then refuses
+    /// the oldest while their class has a long backlog, until it has refused none for half a
+    /// timeout. Clients that await their calls leave a short backlog.
     pub(crate) fn check_wait(
         &mut self,
         ticket: &Ticket,

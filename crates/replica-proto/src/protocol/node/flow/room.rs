@@ -17,7 +17,8 @@ pub(super) const MOST_BYTES: usize = 16 << 20;
 /// into the least room, so that none of them alone holds up the small requests.
 pub(crate) const LARGE_BYTES: usize = LEAST_BYTES / 2;
 
-/// A room changes in steps of about this part: of its span, and of its bytes.
+/// The granularity of a room: it changes in steps of about one part in this many, of its span and
+/// of its bytes.
 pub(super) const STEPS: usize = 64;
 
 /// Small and large messages have separate rooms, so that small ones do not wait for large ones.
@@ -74,7 +75,8 @@ impl Rule {
         }
     }
 
-    /// Returns for how long an acknowledgement, a complaint or a refusal describes the present.
+    /// Returns for how long an acknowledgement, a report of congestion or a refusal counts as
+    /// recent.
     pub(super) const fn fresh_ms(self) -> u64 {
         self.timeout_ms / 2
     }
@@ -82,9 +84,9 @@ impl Rule {
 
 /// The bytes in flight, and those that were acknowledged during the last span.
 ///
-/// Further bytes may be sent while the first are fewer than the second. The room thus doubles with
-/// each round trip until a queue of one span has formed, wherever the bottleneck is, and it closes
-/// when the acknowledgements stop.
+/// Further bytes may be sent while fewer are in flight than were acknowledged. The room thus
+/// doubles with each round trip until a queue of one span has formed, wherever the bottleneck is,
+/// and it closes when the acknowledgements stop.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     in_flight: usize,

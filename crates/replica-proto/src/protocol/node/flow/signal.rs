@@ -24,9 +24,10 @@ pub enum Signal {
 impl<C, W> NodeMessage<C, W> {
     /// Returns whether this small message must not overtake the large messages before it.
     ///
-    /// It measures their progress, or has fetched entries, which no client awaits. A driver with a separate connection for messages of
-    /// 16 KiB or more sends it on that connection. Otherwise the node cannot limit the large
-    /// messages in flight. Safety never depends on this.
+    /// Such a message either measures their progress, or carries fetched entries that no client
+    /// awaits. A driver with a separate connection for messages of 16 KiB or more sends it on that
+    /// connection. Otherwise the node cannot limit the large messages in flight. Safety never
+    /// depends on this.
     pub fn follows_large_messages(&self) -> bool {
         match self.envelope().map(|(_, envelope)| &envelope.message) {
             Some(Message::SyncAnswer(it)) => !it.listings.is_empty(),

@@ -1,6 +1,6 @@
-//! The requests that wait for other nodes.
+//! Windows, which limit the requests that wait for other nodes.
 //!
-//! Their room bounds what the links cannot see: later phases, large replies, and the queue at the
+//! A window bounds what the links cannot see: later phases, large replies, and the queue at the
 //! replica of a forwarded request.
 
 use std::collections::BTreeMap;
@@ -85,8 +85,9 @@ impl Windows {
         let Some(window) = self.windows.get_mut(&charge.window()) else {
             return true;
         };
-        // These requests wait for something other than bandwidth, such as the replicas of one
-        // partition or a session's writes. They must not hold up the others until they time out.
+        // No request has started or ended for a span. Those in the window then wait for something
+        // other than bandwidth, such as the replicas of one partition or a session's writes. They
+        // must not hold up the others until they time out.
         if now_ms > window.active_ms + span_ms {
             window.room = Room::default();
             window.generation += 1;

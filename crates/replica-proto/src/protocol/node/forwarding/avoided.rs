@@ -19,7 +19,7 @@ impl Avoided {
         sets.iter().any(|nodes| nodes.contains(&node))
     }
 
-    /// Returns the position of the most preferred of `owners` that makes progress, or zero.
+    /// Returns the position of the most preferred replica in `owners` that makes progress, or zero.
     pub(in crate::protocol::node) fn choose(
         &self,
         owners: &[NodeId],

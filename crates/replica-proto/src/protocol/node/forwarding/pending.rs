@@ -15,7 +15,7 @@ pub(super) struct Pending<P: Policy> {
     pub(super) owners: Vec<NodeId>,
     /// Which of the owners was asked last.
     pub(super) asked: usize,
-    /// The room that the request has taken there.
+    /// The room that the request has taken at its current replica.
     pub(super) charge: Charge,
     /// The epoch of that replica. It executes the write only in this epoch.
     pub(super) epoch: Option<u64>,
@@ -25,7 +25,7 @@ pub(super) struct Pending<P: Policy> {
     pub(super) is_doubtful: bool,
     /// Whether the partition may have other replicas than those that were asked.
     pub(super) has_moved: bool,
-    /// Whether the connection to the asked owner has changed, which may have lost a message.
+    /// Whether the connection to the current replica has changed, which may have lost a message.
     pub(super) is_cut: bool,
     pub(super) deadline_ms: u64,
     pub(super) resending: Resending,
@@ -61,8 +61,8 @@ impl<P: Policy> Pending<P> {
         self.deadline_ms.min(self.resending.due_ms)
     }
 
-    /// Returns whether a retransmission is due. It is not while the replica takes this long for
-    /// other requests too.
+    /// Returns whether a retransmission is due. None is due while the replica's other replies take
+    /// as long as this request has waited.
     pub(super) fn take_due(&mut self, flow: &mut Flow, now_ms: u64) -> bool {
         if now_ms >= self.resending.due_ms {
             self.resending
@@ -71,7 +71,7 @@ impl<P: Policy> Pending<P> {
         self.resending.take_due(now_ms)
     }
 
-    /// Returns the position of the next owner, one that makes progress if there is one.
+    /// Returns the position of the next replica, preferably one that makes progress.
     fn next(&self, avoided: &Avoided, flow: &Flow, now_ms: u64) -> usize {
         let count = self.owners.len();
         let others: Peers = (1..count)

@@ -1,4 +1,4 @@
-//! Which messages take room on a link, and how much.
+//! Which messages count against the limit of a link, and with how many bytes.
 
 use crdt::store::{Claim, Listing};
 
