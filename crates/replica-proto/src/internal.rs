@@ -1,4 +1,5 @@
-//! What our other crates need beyond the public API. Any release may change it.
+//! Items that the other crates of this project need beyond the public API. Any release may change
+//! them.
 
 pub use crate::api::identity::position_of;
 pub use crate::layout::assignment::{Assignment, ReplicaSet, Seat};

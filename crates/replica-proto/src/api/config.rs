@@ -103,7 +103,7 @@ pub struct Config {
     /// [`RequestError::Overloaded`](crate::api::RequestError::Overloaded).
     ///
     /// The limit applies to each partition, to the forwarded requests, and to the requests that
-    /// [wait for room](crate::protocol::Node#flow-control).
+    /// [wait to start](crate::protocol::Node#flow-control).
     pub max_pending: usize,
     /// The request timeout in milliseconds.
     pub request_timeout_ms: u64,
@@ -398,7 +398,8 @@ impl Config {
         self.validate_intervals()
     }
 
-    /// A gossip cluster without a limit of its own also has nodes whose IDs are no numbers.
+    /// Returns whether `node` may be a member. A gossip cluster of `MAX_NODES` also allows random
+    /// IDs above that number.
     const fn is_valid_id(&self, node: NodeId) -> bool {
         node.0 > 0 && (node.0 <= self.nodes || (self.gossip.is_some() && self.nodes == MAX_NODES))
     }

@@ -137,7 +137,8 @@ impl Layout {
 
     /// Returns the quorums of a change that leaves `nodes` members.
     fn quorums_after(&self, change: &Change, nodes: usize) -> Result<Quorums, PlanError> {
-        // Only the number of nodes has kept such a factor low. Stated quorums are meant for it.
+        // A factor that equals the number of nodes was probably limited by that number, so it rises
+        // with the nodes. Quorums that the change states are meant for the present factor.
         let has_quorum = change.write_quorum.or(change.read_quorum).is_some();
         let before = self.quorums.replication_factor;
         let follows_nodes = !has_quorum && before as usize == self.staying().count();

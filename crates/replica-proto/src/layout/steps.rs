@@ -18,7 +18,7 @@ const COPY_PERCENT: u64 = 90;
 pub struct SeatReport {
     pub(crate) epoch: u32,
     pub(crate) position: u32,
-    /// What the node does there.
+    /// The node's state in the partition.
     pub state: SeatState,
     /// The number of keys at the node, from which the progress of a copy is estimated.
     pub(crate) entries: u64,
@@ -35,7 +35,7 @@ pub enum SeatState {
     Copying {
         /// The ID of the copy in each keyspace.
         copies: Vec<u64>,
-        /// Whether the node has had all data once.
+        /// Whether the node has caught up at least once.
         is_complete: bool,
     },
     /// The node keeps its data until the new replicas have its writes.

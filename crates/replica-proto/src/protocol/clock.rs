@@ -29,7 +29,7 @@ impl Now {
     /// The node serves before it has heard from any peer, and its writes must win over those from
     /// before its start.
     pub(crate) const fn gossip_time(self) -> Timestamp {
-        // A wild wall clock must not use up the ticks.
+        // The modulus keeps a wall clock that is far ahead from exhausting the timestamps.
         Timestamp((self.unix_ms % (1 << 43)) * 1_000)
     }
 

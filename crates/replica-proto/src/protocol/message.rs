@@ -183,7 +183,7 @@ pub enum Message<C = StoredCell> {
         /// Whether the reply should include the missing entries. If `false`, the sender wants only
         /// the receiver's causal context.
         want_entries: bool,
-        /// The bytes of entries that the sender has room for. A reply with more than
+        /// The most bytes of entries that the sender wants. A reply with more than
         /// [`chunk_bytes`](crate::api::Config::chunk_bytes) takes several messages.
         room: usize,
     },
@@ -194,7 +194,7 @@ pub enum Message<C = StoredCell> {
     TransferRequest {
         /// The lower bound of the first chunk's key range.
         from: Cut<Bytes>,
-        /// The bytes of entries that the sender has room for.
+        /// The most bytes of entries that the sender wants.
         room: usize,
     },
     /// One chunk of a full state transfer, sent in reply to a [`Message::TransferRequest`].

@@ -429,7 +429,7 @@ impl<P: Policy> Partition<P> {
     }
 
     pub(crate) fn handle_gossip_peer(&mut self, node: NodeId, is_peer: bool) {
-        // After a collision of random IDs, a peer has the one with which this node has started.
+        // After a collision of random IDs, a peer can have the ID with which this node started.
         if self.cx.is_gossip() && (node != self.cx.config.node || node.0 > crate::api::MAX_NODES) {
             self.cx.members.peers.set_peer(node, is_peer);
         }

@@ -109,7 +109,7 @@ fn with_layouts(
     config.partitions = pick(rng, &[1, 2, 2, 3, 4]);
     config.chunk_keys = pick(rng, &[1, 1, 2, 100]);
     if config.chunk_keys == 2 {
-        // A reply then has room for several messages.
+        // With such small chunks, a reply takes several messages.
         config.chunk_bytes = 32;
     }
     // A change needs several sync intervals, and several changes must fit into a run.

@@ -99,7 +99,8 @@ impl<P: Simulated> Player<P> {
         };
         simulation.network = schedule.network.clone();
         simulation.capacity = schedule.capacity;
-        // Workloads choose their variants by smaller divisors of the seed.
+        // The modulus 11 is independent of the smaller ones by which workloads choose their
+        // variants.
         if schedule.shipped && schedule.seed % 11 < 4 {
             simulation.replace_least_room(Some(256));
         }

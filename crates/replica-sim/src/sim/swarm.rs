@@ -70,7 +70,7 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     config.sync_interval_ms = pick(rng, &[50, 300, 2_000]);
     config.chunk_keys = pick(rng, &[1, 2, 100]);
     if config.chunk_keys == 2 {
-        // A reply then has room for several messages.
+        // With such small chunks, a reply takes several messages.
         config.chunk_bytes = 32;
     }
     config.max_log_events = pick(rng, &[2, 20, 10_000]);

@@ -16,7 +16,7 @@ use crate::api::{MAX_PARTITIONS, Outcome, PartitionId};
 /// The lowest ID of a key's entry. The partition and a hash of the key make up the other bits.
 const FIRST: PartitionId = PartitionId(1 << 31);
 
-/// The IDs of a token's entries for whole partitions, and of those for keys.
+/// The partition IDs under which a token stores the entries of whole partitions, and those of keys.
 pub(super) const OF_PARTITIONS: RangeTo<PartitionId> = ..FIRST;
 pub(super) const OF_KEYS: RangeFrom<PartitionId> = FIRST..;
 

@@ -1,4 +1,4 @@
-//! The entries of a token, with their sizes.
+//! The entries of a session token, with the numbers of their ranges of dots.
 
 use crdt::causal::CausalContext;
 use serde::{Deserialize, Serialize, Serializer};

@@ -163,7 +163,8 @@ impl AntiEntropy {
         *count >= 2
     }
 
-    /// Forgets what it has kept about the data, because the node has discarded its data or has failed.
+    /// Forgets all state that refers to the data, because the node has discarded its data or has
+    /// failed.
     pub(super) fn reset(&mut self) {
         self.audits = Audits::default();
         self.index = Index::default();
@@ -200,7 +201,7 @@ pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base:
     }
 }
 
-/// Returns the events that the log can do without, of those that all replicas have.
+/// Returns the events that may be trimmed from the log, among those that all replicas have.
 ///
 /// Concurrent values keep the events beyond a gap, so that a reply can tell which keys they belong
 /// to. Otherwise the causal context of each delta would have to list them all.
@@ -214,7 +215,8 @@ fn trimmable<P: Policy>(cx: &Context<P>, known_to_all: CausalContext) -> CausalC
         .collect()
 }
 
-/// Returns whether this replica had better fetch the peers' new writes than have them pushed.
+/// Returns whether this replica should fetch the peers' new writes instead of receiving them as
+/// pushes.
 ///
 /// While it lacks earlier writes, each pushed one that needs a causal context leaves an exception,
 /// which every later join visits. A gossip node is pushed only some of each peer's writes.

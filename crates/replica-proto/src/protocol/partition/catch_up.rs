@@ -68,11 +68,11 @@ pub(super) use tails::Tails;
 const BYTES_PER_KEY: usize = 128;
 
 impl<P: Policy> Partition<P> {
-    /// Step 2, at the source: sends a peer what it lacks, given its knowledge `remote`. A peer
+    /// Step 2, at the source: sends a peer what it lacks, given its causal context `remote`. A peer
     /// without `room` wants no entries.
     ///
-    /// The reply repeats `life`, which identifies the peer's start, so that the peer can recognise
-    /// a reply from before a restart.
+    /// The reply repeats the peer's boot ID `life`, so that the peer can recognise a reply from
+    /// before a restart.
     pub(super) fn handle_sync_request(
         &mut self,
         origin: &Origin<'_>,

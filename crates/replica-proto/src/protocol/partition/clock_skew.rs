@@ -38,14 +38,15 @@ pub(super) struct PeerClock {
     requested_ms: Option<u64>,
     /// The earliest time at which [`refresh`] may query the peer again.
     next_refresh_ms: u64,
-    /// The peer's times when `elapsed_ms` was zero.
+    /// The peer's times, extrapolated back to when `elapsed_ms` was zero.
     start: Option<Reading>,
 }
 
 /// A peer's times, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy)]
 struct Reading {
-    /// The time of its next timestamp or deadline. A hybrid clock stays ahead after a correction.
+    /// The time of the peer's next timestamp or deadline. A hybrid clock stays ahead after a
+    /// correction.
     issued_ms: u64,
     wall_ms: u64,
 }
@@ -155,8 +156,9 @@ pub(super) fn offsets<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, i64)> {
         .collect()
 }
 
-/// Asks those of a gossip node's `peers` for the time whose clocks are unknown or disagree with its own,
-/// and all of them while it remembers being outvoted. Nodes with equal data would otherwise exchange no reply.
+/// Asks a gossip node's `peers` for the time if their clocks are unknown or disagree with its own.
+/// Asks all of them while it remembers that a majority found it too far ahead. Nodes with equal
+/// data would otherwise exchange no reply.
 pub(super) fn ask_gossip_peers<P: Policy>(cx: &mut Context<P>, peers: &[NodeId]) {
     if !cx.reads_clocks() {
         return;
@@ -302,7 +304,8 @@ pub(super) fn review<P: Policy>(cx: &mut Context<P>, peer: NodeId) {
     }
 }
 
-/// Returns the least `distance` from a peer's clock above `bound_ms`, if most replicas are that far.
+/// Returns the smallest `distance` to a peer's clock that exceeds `bound_ms`, if the distances to a
+/// majority of the replicas exceed it.
 fn least_of_majority<P: Policy>(
     cx: &Context<P>,
     bound_ms: u64,

@@ -32,7 +32,7 @@ impl<P: Policy> Partition<P> {
         if cx.is_gossip() {
             // No node knows all members, so there is no view to merge and no sender to fence.
             cx.observe_clock(envelope.clock);
-            // A node without a number keeps its replica ID if it has to take another ID.
+            // A gossip node with a random ID keeps its replica ID when it changes that node ID.
             let fits = |id| from.0 > MAX_NODES || position_of(id) == from.0;
             return envelope.from.is_some_and(fits);
         }
@@ -213,7 +213,8 @@ impl<P: Policy> Partition<P> {
             self.join(listing);
         }
         self.cx.local.defer_tidying(false);
-        // A delta may know the writes of later ones, which leaves an exception only until those.
+        // A delta's context may include the writes of later deltas in the batch. Such an exception
+        // ends when those are joined, so only the remaining ones count.
         let has_left_any = self.cx.local.knowledge().exception_count() > exceptions;
         self.cx.counters.exceptions_left = counted + u64::from(has_left_any);
         for listing in listings {

@@ -1,4 +1,4 @@
-//! What a partition and the flow control of its [`Node`](crate::protocol::Node) tell each other.
+//! The calls between a partition and the flow control of its [`Node`](crate::protocol::Node).
 
 use super::coordinator::replicas_needed;
 use super::{Output, Partition, anti_entropy};
@@ -80,7 +80,7 @@ impl<P: Policy> Partition<P> {
     /// Returns the peers to ask for a pause of `pause_ms`, after a message has arrived. `pusher` is
     /// its sender if it was a pushed write.
     ///
-    /// A replica that lacks much had better fetch the peers' new writes. While it does, any
+    /// A replica that lacks many writes should fetch the peers' new writes. While it does, any
     /// message renews the pauses, because the writes between two of them would leave gaps.
     pub(crate) fn peers_to_pause(&mut self, pusher: Option<NodeId>, pause_ms: u64) -> Vec<NodeId> {
         let cx = &self.cx;

@@ -23,7 +23,7 @@ const BATCH_KEYS: usize = 256;
 /// The pause between batches while more keys are due.
 const BATCH_PAUSE_MS: u64 = 20;
 
-/// The sync intervals for which a node leaves due keys to each member before it.
+/// For how many sync intervals a node leaves due keys to each member that sweeps before it.
 const TAKEOVER_INTERVALS: u64 = 20;
 
 /// The sync intervals for which the peers must agree on a time. A node's first few links may all lead
@@ -109,8 +109,8 @@ impl Forgetting {
         self.rank.map_or_else(before, u64::from)
     }
 
-    /// Returns the latest deadline or hybrid timestamp that is due, and whose expired entries this node may
-    /// sweep by it.
+    /// Returns the latest deadline or hybrid timestamp that is due, and the writers whose expired
+    /// entries this node may sweep up to that time.
     fn due_until_ms<P: Policy>(
         &self,
         cx: &Context<P>,

@@ -348,7 +348,7 @@ impl Lifecycle {
                 self.copied_id.forget_replaced();
                 cx.counters.returns_confirmed += 1;
             }
-            // They have not, but the node does not wait for ever.
+            // The peers have not confirmed the data, and the restart timeout has expired.
             (true, false) if recovery.has_timed_out(cx.now) => {
                 cx.counters.returns_unconfirmed += 1;
             }

@@ -19,7 +19,8 @@ use crate::api::{ClockKind, Level, Met, NodeId, Outcome, Policy, Session};
 pub enum Committed {
     /// All changes.
     All,
-    /// Those of the key that is read. A crash may lose others, so a session must not rely on them.
+    /// The changes of the key that is read. A crash may lose others, so a session must not rely on
+    /// those.
     Key,
 }
 
@@ -100,7 +101,8 @@ impl<P: Policy> Partition<P> {
             let base = cx.local.knowledge().base();
             base.includes(events.as_ref().unwrap_or(seen)) && sessions::lost(cx, seen).is_none()
         };
-        // A new epoch takes the usual path once, which records it when it is committed.
+        // The first read in a new epoch is a normal request, which adds the epoch to the session
+        // after the commit.
         let epoch = cx.members.assignment().map_or(0, |it| it.session_epoch);
         let token = session.token();
         if !token.seen_in(partition).all(is_here)

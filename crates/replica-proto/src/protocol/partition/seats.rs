@@ -114,7 +114,8 @@ impl<P: Policy> Partition<P> {
         self.cx.members.has_role(Role::Owner)
     }
 
-    /// Returns whether this node is an owner, or was one before a plan that has not settled.
+    /// Returns whether this node is a replica, or was one before a layout change that has not
+    /// settled.
     pub(crate) fn may_have_written(&self) -> bool {
         self.is_owner() || self.cx.members.has_role(Role::Leaver)
     }

@@ -13,7 +13,7 @@ impl<P: Simulated> Player<P> {
     /// retry yields to the delayed queries of another retry of the same write.
     fn ask_for_what_is_open(&mut self) {
         let nodes: Vec<NodeId> = self.simulation.node_ids().collect();
-        // All retries start at once, which limited links or rooms could not carry in time.
+        // All retries start at once, which limited links or flow control could not carry in time.
         let capacity = self.simulation.capacity.take();
         let least_room = self.simulation.replace_least_room(None);
         let backlog_ms = self.simulation.queues.backlog_ms(self.simulation.now_ms());

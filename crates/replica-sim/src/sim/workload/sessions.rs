@@ -23,7 +23,7 @@ pub(in crate::sim) struct Sessions {
     guarantees: Guarantees,
     /// The index of the first client of the liveness check.
     first_late: Option<usize>,
-    /// How the local reads that a driver would have made differ from requests.
+    /// The differences between the results of local reads and those of the equivalent requests.
     differences: Vec<String>,
 }
 

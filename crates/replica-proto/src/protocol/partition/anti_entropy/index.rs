@@ -5,7 +5,7 @@ use crdt::store::KeyIndex;
 use crate::api::Policy;
 use crate::protocol::partition::context::Context;
 
-/// The request timeouts for which the next request for a part is expected.
+/// For how many request timeouts the index is kept while no further part is requested.
 const KEPT_TIMEOUTS: u64 = 2;
 
 #[derive(Debug, Default)]

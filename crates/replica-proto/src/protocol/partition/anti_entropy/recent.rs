@@ -12,7 +12,7 @@ use crate::protocol::partition::context::Context;
 /// replies, and must not wait for the end of a congestion.
 const COMPLETE_PERIODS: u64 = 16;
 
-/// Tells the events that this replica has had for a while from the recent ones.
+/// Snapshots of the base context, which separate a replica's older events from its recent ones.
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
     /// The base context at two earlier times, half a request timeout apart. A pushed write is on its
@@ -29,7 +29,7 @@ pub(crate) struct Recent {
 
 impl Recent {
     pub(super) fn tick<P: Policy>(&mut self, cx: &Context<P>) {
-        // Only a node reports congestion.
+        // Only a partition within a `Node` learns of congestion.
         if cx.fetcher.room.is_some() && cx.now.elapsed_ms >= self.next_ms {
             self.next_ms = cx.now.elapsed_ms + cx.config.request_timeout_ms / 2;
             self.periods += 1;

@@ -14,7 +14,7 @@ use crate::protocol::partition::membership::Copied;
 use crate::protocol::partition::{Partition, State};
 
 impl<P: Policy> Partition<P> {
-    /// Builds the reply to the request that a peer has sent since its start `life`.
+    /// Builds the reply to a request from the peer with the boot ID `life`.
     pub(super) fn answer_with(
         &mut self,
         origin: &Origin<'_>,

@@ -17,8 +17,8 @@ use crate::protocol::partition::lifecycle::old_disks;
 use crate::protocol::partition::{Partition, anti_entropy};
 
 impl<P: Policy> Partition<P> {
-    /// Compares a reply with this node's own history, and gives up data that the cluster has lost
-    /// track of. Returns `false` if the node has had to take a new replica ID at once.
+    /// Compares a reply with this node's own history, and discards data that the cluster has
+    /// declared lost. Returns `false` if the node has had to take a new replica ID at once.
     pub(super) fn check_history(
         &mut self,
         origin: &Origin<'_>,

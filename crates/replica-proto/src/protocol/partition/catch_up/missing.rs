@@ -56,8 +56,8 @@ impl<P: Policy> Part<P> {
 impl<P: Policy> Partition<P> {
     /// Returns the parts of the reply to a `peer` with the causal context `remote`. There is at least one.
     ///
-    /// Each part takes the earlier ones for writes that are on their way. It is thus valid even if
-    /// they are lost, and never says that the reply is complete.
+    /// Each part treats the earlier parts as writes that are still on their way. It is thus valid
+    /// even if they are lost, and never says that the reply is complete.
     pub(super) fn parts_for(
         &mut self,
         peer: NodeId,

@@ -230,7 +230,8 @@ impl<P: Policy> Jobs<P> {
         for index in changed.into_iter().rev() {
             self.fail(cx, key, index, RequestError::Preempted);
         }
-        // The writes that have overtaken a ballot now yield, and a long pause would waste that.
+        // Plain writes that have overtaken a ballot now wait for the next one, so that ballot must
+        // start soon.
         let ballot = self.round(key).and_then(|round| round.ballot);
         let is_overtaken = ballot.is_some_and(|it| cx.local.time_of(key) >= it);
         self.end_round(cx, key);
@@ -240,7 +241,8 @@ impl<P: Policy> Jobs<P> {
         self.pause(cx, key);
     }
 
-    /// Sends the reply to a write of `key`. A writer that a fence keeps stopping gets a turn.
+    /// Sends the reply to a write of `key`. If a fence keeps stopping the writer, this replica
+    /// delays its own ballots for it.
     pub(super) fn send_verdict(
         &mut self,
         cx: &mut Context<P>,
@@ -257,7 +259,7 @@ impl<P: Policy> Jobs<P> {
         {
             self.wake_at(now_ms);
         }
-        // Beside ballots, a write that has lost to another has used up its first round too.
+        // On a key with a fence, a write that has lost to another write also counts as refused.
         if is_fenced
             || matches!(verdict, Message::Superseded { .. }) && cx.fences.of_key(key).is_some()
         {

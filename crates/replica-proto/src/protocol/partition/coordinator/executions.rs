@@ -141,7 +141,8 @@ impl<P: Policy> Jobs<P> {
         cx.reply(job.request, Err(error));
     }
 
-    /// Lets plain writes wait for the next ballot of `owner`, if one has overtaken its withdrawn `ballot`.
+    /// Makes plain writes wait for the next ballot of the coordinator `owner`, if such a write has
+    /// overtaken its withdrawn `ballot`.
     pub(super) fn yield_if_overtaken(
         &mut self,
         cx: &Context<P>,

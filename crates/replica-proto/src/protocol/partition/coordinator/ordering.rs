@@ -20,7 +20,7 @@ pub(super) struct Precondition {
     needed: usize,
     /// The events that must have arrived.
     floor: Floor,
-    /// Whether some of those are missing here.
+    /// Whether this node lacks some of the events in `floor`.
     lacks_events: bool,
 }
 

@@ -85,7 +85,7 @@ impl Timeout {
         (first_ms << self.doublings).max(SILENCE_FACTOR * self.total_ms)
     }
 
-    /// Returns for how long the recent replies have kept their requests waiting without progress.
+    /// Returns how long the recent requests have waited without a sign of progress.
     pub(crate) const fn silent_ms(self) -> u64 {
         self.silent_ms
     }

@@ -125,7 +125,8 @@ impl Deadlines {
                 (None, _) => has_remains.then_some(grace_ms),
                 (Some(_), ClockKind::Caller) => None,
                 (Some(_), ClockKind::Lamport) => Some(grace_ms),
-                // Nodes that are replaced often would otherwise hand a tombstone on for ever.
+                // The tombstone's age counts. Otherwise nodes that are replaced often would pass it
+                // on for ever.
                 (Some(time), ClockKind::Hybrid { .. }) => {
                     let age_ms = self.now.unix_ms.saturating_sub(HybridClock::unix_ms(time));
                     Some(

@@ -19,10 +19,10 @@ use std::collections::BTreeMap;
 
 use crate::api::{Config, NodeId};
 
-/// The most keys on which a partition owes turns to writers, and to ballots.
+/// The most keys on which a partition waits for a slower node's write, and for its ballot.
 pub(super) const MAX_CONTENDED_KEYS: usize = 1 << 10;
 
-/// A turn that this node owes to a slower one, whose attempts keep coming too late.
+/// A wait for a slower node, whose ballots or writes keep arriving too late.
 ///
 /// The time since the first attempt shows how long that node's rounds take, whether its link or its
 /// disk is slow. Each further attempt therefore makes this node wait for twice that time.
@@ -31,7 +31,8 @@ struct Debt {
     since_ms: u64,
     /// Until when this node waits.
     until_ms: u64,
-    /// When the debt ends, because the other node may have stopped trying or can never succeed.
+    /// When this node stops waiting for good, because the other node may have stopped trying or can
+    /// never succeed.
     end_ms: u64,
 }
 
@@ -63,8 +64,8 @@ pub(crate) enum Attempted {
 struct Refused {
     node: NodeId,
     debt: Debt,
-    /// Whether this node has completed a round since. It waits for a ballot only then, so no two
-    /// coordinators wait for each other.
+    /// Whether this node has completed a round since the refusal. It waits for a ballot only then,
+    /// so no two coordinators wait for each other.
     is_passed: bool,
 }
 
@@ -166,7 +167,8 @@ pub(crate) struct Yielding {
 }
 
 impl Yielding {
-    /// Makes the writes of `key` wait for `node`: for `least_ms`, or longer if they have done so in vain.
+    /// Makes the writes of `key` wait for `node`: for `least_ms`, or longer if an earlier wait was
+    /// too short.
     pub(crate) fn begin(
         &mut self,
         (key, node): (&Bytes, NodeId),
