@@ -1,5 +1,4 @@
-//! What users of Redis expect and this store does not do, and why. The one place that says so:
-//! docs/server/commands/unsupported.md has the same table, and a test compares them.
+//! The Redis commands that `replicad` does not support, with the reason that the error gives.
 
 use super::quoted;
 use crate::resp::reply::Reply;

@@ -1,6 +1,6 @@
 //! Prometheus metrics and health checks.
 //!
-//! `docs/server/monitoring.md` lists every metric, and a test compares the two.
+//! A metric's help text is its only documentation.
 
 mod endpoint;
 mod rebinding;

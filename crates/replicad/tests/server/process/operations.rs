@@ -9,9 +9,6 @@ use std::net::TcpStream;
 use std::os::unix::fs::FileExt as _;
 use std::process::{Output, Stdio};
 
-/// The page that lists every metric.
-const MANUAL: &str = include_str!("../../../../../docs/server/monitoring.md");
-
 /// A new cluster whose nodes are watched on three ports from `metrics` on. `more` is added to their settings.
 pub(crate) fn watched(more: &str) -> (Cluster, u16) {
     let cluster = Cluster::of(3, more);
@@ -108,10 +105,10 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
     let names: Vec<&str> = names.filter_map(|line| line.split(' ').next()).collect();
     assert!(names.len() > 40, "{names:?}");
     for name in names {
-        assert!(
-            MANUAL.contains(&format!("`{name}`")),
-            "docs/server/monitoring.md lacks {name}"
-        );
+        let start = format!("# HELP replicad_{name} ");
+        let help = figures.lines().find_map(|line| line.strip_prefix(&start));
+        // The encoder appends a full stop, even to an empty text.
+        assert!(help.is_some_and(|help| help != "."), "{name} has no help");
     }
 
     cluster.until_equal();
