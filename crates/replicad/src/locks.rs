@@ -19,7 +19,23 @@
 //! The oldest command always makes progress: a younger holder gives the lock up for it, unless that
 //! holder has [begun](Claim::begin) to write. A command waits for no lock while it keeps one.
 //!
-//! Locks bypass the node's event loop, so they never wait for a disk.
+//! Locks bypass the node's event loop, so a lock costs one round trip and never waits for a disk.
+//!
+//! # Design
+//!
+//! A command can use both keyspaces, so no ballot of one keyspace can order it. A single deciding
+//! replica would need failover, and its failure would stop all its keys. With locks, a failure
+//! blocks only the keys that the failed node held: for about one second, or up to five while the
+//! node still seems reachable. The lease saves the round trip that would confirm a lock after each
+//! write.
+//!
+//! Commands [share](Sharing) a lock if something else orders them. A busy counter therefore passes
+//! from node to node with all of each node's waiting commands, which share their commits. Other
+//! transactions on one key run one at a time.
+//!
+//! A command's age is a Lamport timestamp, taken in the order of its connection. Yielding to the
+//! oldest command resolves split votes, and deadlocks between pipelines or transactions. In return,
+//! a transaction that writes several keys first waits for its connection's earlier commands.
 
 mod claim;
 mod claims;

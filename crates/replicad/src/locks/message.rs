@@ -36,18 +36,20 @@ pub(super) struct Ticket {
     pub(super) attempt: u32,
 }
 
-/// With which other commands a command may hold a lock together.
+/// Selects the commands that may hold a lock together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Sharing {
-    /// With none.
+    /// The command holds the lock exclusively.
     Alone,
-    /// With others that change only the key's string, by compare-and-set.
+    /// Commands that only compare and set the key's string share the lock. Ballots order them.
     Strings,
-    /// With others that create no string, and whose writes this replica executes one by one.
+    /// Commands that create no string share the lock if this replica executes all their writes,
+    /// which orders them. If the replica refuses a command, that command takes the lock alone.
     Coordinator(NodeId),
-    /// With other transactions that add to the key through this replica, in steps of this shape.
+    /// Transactions that add to the key through this replica share the lock if their steps and
+    /// deadlines have this hash. Such additions commute.
     Additions(NodeId, u64),
-    /// With the other commands of this connection, which keeps their writes in order.
+    /// The `MSET` and `DEL` commands of this connection share the lock. The connection orders them.
     Connection(NodeId, u64),
 }
 
