@@ -141,7 +141,8 @@ impl Import {
 
     /// Copies a batch and counts the outcomes. Returns the keys that need a batch of their own.
     async fn copy_with_retries(&mut self, keys: &[Bytes]) -> Result<Vec<Bytes>, ServerError> {
-        // The limit starts at the first failure, because one attempt at a large key can exceed it.
+        // The stall timeout starts at the first failure, because one attempt at a large key can
+        // exceed it.
         let mut patience = None;
         let outcomes = loop {
             let error = match self.copy(keys).await {

@@ -15,7 +15,7 @@ const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(LONGEST_PAUSE)
     .without_max_times();
 
-/// What an error reply says about its command.
+/// The meaning of an error reply for a retry of its command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Failure {
     /// The command changed nothing, and may succeed later.
@@ -56,7 +56,7 @@ impl Patience {
         self.limit
     }
 
-    /// Returns when the limit is reached, unless there is progress before.
+    /// Returns the time at which the stall timeout expires if there is no further progress.
     pub(super) fn end(&self) -> Instant {
         self.progressed + self.limit
     }
@@ -66,7 +66,7 @@ impl Patience {
         self.pauses = PAUSES.build();
     }
 
-    /// Takes the time since `start` out of the time without progress.
+    /// Excludes the time since `start` from the stall timeout.
     pub(super) fn excuse(&mut self, start: Instant) {
         self.progressed += start.elapsed();
     }

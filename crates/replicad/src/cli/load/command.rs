@@ -13,7 +13,8 @@ use crate::telemetry::logs::shown;
 pub(super) struct Command {
     pub(super) words: Words,
     pub(super) effect: Effect,
-    /// The turns that the command needs. No subject appears twice.
+    /// The keys on which the command must wait for earlier commands, each with the commands that
+    /// may be in flight beside it. No subject appears twice.
     pub(super) claims: SmallVec<[(Subject, Company); 2]>,
 }
 

@@ -19,7 +19,7 @@ pub(super) enum Effect {
     /// Replaces several strings.
     SetStrings,
     Delete,
-    /// Anything else, such as a conditional write.
+    /// Any other command, such as a conditional write.
     Other,
 }
 

@@ -1,4 +1,4 @@
-//! Sending the rows of a load to a node, and counting what becomes of them.
+//! Sends the rows of a load to a node, and counts their outcomes.
 
 use std::fmt::Display;
 use std::pin::pin;
@@ -17,19 +17,20 @@ use crate::cli::rows::{Content, Row, Words};
 use crate::client::{Client, Value};
 use crate::model::unix_time;
 
-/// Bytes that are queued and not sent.
+/// The limit on bytes that are queued for the node and not sent yet.
 const UNSENT_BYTES: usize = 8 * 1024 * 1024;
 
-/// The timestamps of strings.
+/// How the load supplies the timestamps of strings.
 pub(super) struct Times {
-    /// Whether the store orders writes by the caller's.
+    /// Whether the store orders writes by client-supplied timestamps.
     pub(super) are_taken: bool,
-    /// That of rows which bring none.
+    /// The timestamp for rows that have none.
     pub(super) of_others: Option<String>,
 }
 
 impl Times {
-    /// A command as the store takes it: it may come from one with another conflict policy.
+    /// Adds or removes a command's timestamp, because the input may come from a store with another
+    /// conflict policy.
     fn fit(&self, mut words: Words) -> Words {
         match (&words[..], &self.of_others) {
             ([name, _, _], Some(timestamp)) if self.are_taken && name == b"SET" => {
@@ -48,7 +49,7 @@ impl Times {
     }
 }
 
-/// A failure that may pass. Nothing is sent until the next attempt.
+/// A transient failure. The load sends nothing until the next attempt.
 pub(super) struct Setback {
     message: String,
     next_attempt: time::Instant,
@@ -70,7 +71,7 @@ pub(super) struct Loading {
 }
 
 impl Loading {
-    /// Writes all rows. After an error, it names the rows that are not loaded.
+    /// Writes all rows. After an error, reports the rows that are not loaded.
     pub(super) async fn run(
         &mut self,
         mut rows: mpsc::Receiver<(Row, Share)>,
@@ -161,7 +162,8 @@ impl Loading {
                 let is_batch = commands.len() == HELD_DEADLINES;
                 self.queue(commands);
                 if is_batch {
-                    // A node overlaps only consecutive deadline changes, so no row may get between.
+                    // A node overlaps only consecutive deadline changes, so no other row may come
+                    // between them.
                     self.window.close_gate();
                 }
             }

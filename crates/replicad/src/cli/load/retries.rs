@@ -4,7 +4,7 @@
 //!
 //! 1. A command waits until the earlier commands on its keys are finished. Only commands that
 //!    commute, or that overwrite each other, are in flight together.
-//! 2. After a failure that may pass, nothing is sent until every reply has arrived. The commands
+//! 2. After a transient failure, nothing is sent until every reply has arrived. The commands
 //!    are then sent in their original order.
 //! 3. A command that succeeds removes what it has overwritten from the commands that await a retry.
 //!
@@ -21,12 +21,13 @@ use super::turns::{Number, Turns};
 use crate::cli::patience::Failure;
 use crate::cli::rows::{Words, memory_of};
 
-/// Commands that are not finished. Enough to fill the nodes' group commits.
+/// The limit on unfinished commands. It is enough to fill the nodes' group commits.
 const WINDOW_COMMANDS: usize = 512;
-/// The arguments of those commands. More pieces of large collections than this would wait in the
-/// node until their requests time out.
+/// The limit on the arguments of unfinished commands. Further pieces of large collections would
+/// wait in the node until their requests time out.
 const WINDOW_ARGUMENTS: usize = 16 * 1024;
-/// The memory of those commands. By default, a node takes half as much from one connection.
+/// The limit on the memory of unfinished commands. By default, a node takes half as much from one
+/// connection.
 const WINDOW_BYTES: usize = 32 * 1024 * 1024;
 
 /// How the connected node executes writes.
@@ -40,7 +41,7 @@ pub(super) enum Route {
     ForwardedToSiblings,
 }
 
-/// What became of a row.
+/// The outcome of a row.
 pub(super) struct Verdict {
     pub(super) line: u64,
     /// The size of a loaded row, or the reason why the row is not loaded.
@@ -66,7 +67,7 @@ struct Pending {
     command: Command,
     /// The number of the row's first command.
     row: Number,
-    /// The number of turns that the command still waits for.
+    /// The number of subjects on which the command still waits for earlier commands.
     waits: usize,
     /// The command's share of the window, which stays the same if the command shrinks.
     arguments: usize,
@@ -79,14 +80,14 @@ pub(super) struct Window {
     rows: HashMap<Number, Row>,
     pending: HashMap<Number, Pending>,
     turns: Turns,
-    /// The commands whose turn has come, and that are not in flight.
+    /// The commands that wait for no earlier command, and are not in flight.
     ready: BTreeSet<Number>,
     /// The ready commands that await a retry.
     failed: BTreeSet<Number>,
     in_flight: VecDeque<Number>,
     stragglers: Stragglers,
     verdicts: Vec<Verdict>,
-    /// The command that must have its turn before the window takes another row.
+    /// The command that must become ready before the window takes another row.
     gate: Option<Number>,
     next: Number,
     arguments: usize,
@@ -162,7 +163,7 @@ impl Window {
         }
     }
 
-    /// Takes no more rows until the latest command has its turn.
+    /// Takes no more rows until the latest command is ready to be sent.
     pub(super) const fn close_gate(&mut self) {
         self.gate = self.next.checked_sub(1);
     }
@@ -209,7 +210,7 @@ impl Window {
         }
     }
 
-    /// Gives up all unfinished rows.
+    /// Marks all unfinished rows as not loaded.
     pub(super) fn abandon(&mut self) {
         for number in std::mem::take(&mut self.in_flight) {
             self.row_of(number).may_have_effect = true;
@@ -263,7 +264,7 @@ impl Window {
         command.effect.is_idempotent() && !adds_sibling
     }
 
-    /// Removes a command whose turn has come. The first `flaw` of a row is the row's verdict.
+    /// Removes a command that waits for no other. A row's first `flaw` becomes the row's error.
     fn finish(&mut self, number: Number, flaw: Option<String>) {
         let done = self.pending.remove(&number).expect("it is pending");
         debug_assert_eq!(done.waits, 0, "command {number} has had its turn");

@@ -8,7 +8,7 @@ use super::effect::Effect;
 /// The position of a command in the load.
 pub(super) type Number = u64;
 
-/// What commands take turns on.
+/// A resource whose commands must stay in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Subject {
     /// A key, by its hash. A collision only makes a command wait.
@@ -17,12 +17,12 @@ pub(super) enum Subject {
     Everything,
 }
 
-/// The commands with which a command may share its turn.
+/// The commands that may be in flight together with a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Company {
     None,
     Alike(Effect),
-    /// All commands that are confined to their keys.
+    /// All commands that change only their own keys.
     Confined,
 }
 
@@ -39,7 +39,7 @@ struct Turn {
 pub(super) struct Turns(HashMap<Subject, SmallVec<[Turn; 1]>>);
 
 impl Turns {
-    /// Adds a command behind all others, and returns whether it must wait.
+    /// Adds a command behind all others, and returns whether the command must wait.
     pub(super) fn join(&mut self, subject: Subject, company: Company, number: Number) -> bool {
         let turns = self.0.entry(subject).or_default();
         if company == Company::None || turns.last().is_none_or(|last| last.company != company) {

@@ -33,8 +33,9 @@ impl Record {
         self.column("key").is_some() && self.column("value").is_some()
     }
 
-    /// Checks whether the record is likely to be the header of `rows`: it has only names, and one of
-    /// them is common or stands above numbers. In what may be a dump, both names must be common.
+    /// Checks whether the record is likely to be the header of `rows`: it has only names, and one
+    /// of them is common or stands above numbers. If the input may be a dump, both names must be
+    /// common.
     pub(super) fn is_likely_header(&self, rows: &[Self], is_csv: bool) -> bool {
         let mut names = self.fields.iter().map(|field| field.bytes.trim_ascii());
         if !is_csv && self.fields.len() == 2 {

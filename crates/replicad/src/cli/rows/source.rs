@@ -205,8 +205,8 @@ impl Read for Gzip {
 }
 
 /// Converts text to UTF-8, and fails at a malformed character. The readers of `encoding_rs_io`
-/// substitute U+FFFD instead, which would be stored. That of `encoding_rs_rw` holds back a short
-/// row from a pipe until more input arrives.
+/// substitute U+FFFD instead, which would be stored. The reader of `encoding_rs_rw` holds back a
+/// short row from a pipe until more input arrives.
 struct Decoding {
     input: Input,
     decoder: Decoder,
