@@ -86,11 +86,11 @@ pub(crate) trait Environment: Send + Sync {
 #[derive(Debug, Clone)]
 pub(crate) struct Seats {
     pub(crate) placement: Placement,
-    /// One for each partition, in their order.
+    /// The replicas of each partition, indexed by partition.
     pub(crate) partitions: Vec<Seat>,
     /// Whether no earlier process of this node can have granted a lock that is still held.
     pub(crate) is_first_start: bool,
-    /// The members that this node takes to be running.
+    /// The members that this node considers to be running.
     pub(crate) running: Vec<NodeId>,
     pub(crate) timeout_ms: u64,
 }
@@ -126,10 +126,10 @@ struct Shared {
 pub(crate) struct Priority(u64);
 
 struct State {
-    /// A Lamport clock, which gives the priorities.
+    /// The Lamport clock that generates the priorities.
     clock: u64,
     seats: Result<Seats, RequestError>,
-    /// When `seats` were read.
+    /// The time at which `seats` was last read.
     seats_ms: Option<u64>,
     table: Table,
     claims: Claims,
@@ -174,7 +174,7 @@ impl Locks {
         Self::new(NodeId(1), 0, Box::new(OneProcess { needed: 1 }))
     }
 
-    /// Creates locks that exclude nobody.
+    /// Creates locks that every command gets immediately.
     #[cfg(test)]
     pub(crate) fn disabled() -> Self {
         Self::new(NodeId(1), 0, Box::new(OneProcess { needed: 0 }))
@@ -248,7 +248,8 @@ impl Locks {
         lock(&self.shared.state)
     }
 
-    /// Applies a command's `change`, which gets the time, and has the resulting messages sent.
+    /// Calls a command's `change` with the current time, and wakes the driver to send the resulting
+    /// messages.
     fn update<T>(&self, change: impl FnOnce(&mut State, u64) -> T) -> T {
         let environment = &*self.shared.environment;
         let mut state = self.state();
@@ -266,7 +267,7 @@ impl Locks {
 }
 
 impl State {
-    /// Returns the time, and reads the seats again if they are old.
+    /// Returns the time, and reads the partitions' replicas again if they are outdated.
     fn read_clock(&mut self, environment: &dyn Environment) -> u64 {
         let now_ms = environment.now_ms();
         if self.seats_ms.is_none_or(|ms| ms + TICK_MS <= now_ms) {

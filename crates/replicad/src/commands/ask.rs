@@ -55,7 +55,8 @@ pub(super) struct Asker {
     pub(super) max_reply_bytes: usize,
     /// Whether the command has read its key's record, and passes that read's floor with its steps.
     pub(super) has_read: bool,
-    /// The other node that must execute the steps that write, because the command's lock says so.
+    /// The other node that must execute the command's writes, because the command shares its lock
+    /// with the commands that run there.
     pub(super) coordinator: Option<NodeId>,
 }
 

@@ -13,10 +13,10 @@ use super::{Session, Started};
 use crate::locks::{Claim, Sharing};
 use crate::resp::reply::Reply;
 
-/// Claims for several keys. The first ones have been sent.
+/// Lock requests for several keys. The first requests have been sent.
 pub(super) type Claims = Ahead<Box<dyn Iterator<Item = Result<Claim, Reply>> + Send>>;
 
-/// Claims the keys of a command that runs without a plan, if it needs their locks.
+/// Requests the locks of a command that runs without a plan, if the command needs them.
 pub(super) fn claim_keys(session: &Session, spec: &Spec, keys: &[Bytes]) -> Option<Claims> {
     let counts_keys = spec.removal == Some(Removal::AfterRead);
     if session.level == Level::One || !spec.is_write() || !counts_keys && keys.len() < 2 {
@@ -43,7 +43,7 @@ pub(super) async fn hold_all(claims: Claims) -> Result<Vec<Claim>, Reply> {
     keep(collect(claims).await?).await
 }
 
-/// Waits for each lock in turn. Older commands can still take them away.
+/// Waits for the locks one after another. Older commands can still preempt them.
 async fn collect(claims: Claims) -> Result<Vec<Claim>, Reply> {
     let mut held = Vec::new();
     for claim in claims {
@@ -63,10 +63,11 @@ async fn keep(mut held: Vec<Claim>) -> Result<Vec<Claim>, Reply> {
     Ok(held)
 }
 
-/// Waits for the locks of a command, and returns the function that goes on at the command's turn.
+/// Waits for the locks of a command, and returns the function that continues the command once the
+/// connection's earlier writes are submitted.
 ///
-/// `start` starts the command. If it only `reads` at first, it does so before its turn, and again if
-/// it has had to give up a lock since.
+/// `start` starts the command. If the command only `reads` at first, it reads without waiting for
+/// those writes, and reads again if an older command has preempted a lock since.
 pub(super) async fn prepare(
     claims: Claims,
     reads: bool,

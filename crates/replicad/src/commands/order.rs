@@ -210,7 +210,8 @@ impl UnderWay {
         kind.is_write && !self.queue.is_empty()
     }
 
-    /// Queues a plain write. The result of `prepare` submits it at its turn. Holds `share` until then.
+    /// Queues a plain write. The result of `prepare` submits the write when it reaches the head of
+    /// the queue. Holds the memory permit `share` until then.
     fn enqueue<F: FnOnce() -> Started + Send>(
         self: &Arc<Self>,
         kind: Kind,

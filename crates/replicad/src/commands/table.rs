@@ -93,8 +93,8 @@ enum Planning {
     InTransaction,
     /// It has more than the minimum number of arguments.
     WithOptions,
-    /// Also at level `Linearizable`, where the command must read and write in one step, and for one
-    /// key above level `One`, whose lock the steps can share.
+    /// The command runs as steps at level `Linearizable`, where it must read and write in one step.
+    /// It also does so for one key above level `One`, because steps can share the lock.
     IfOrdered,
 }
 

@@ -162,7 +162,7 @@ impl Settings {
                 });
             }
         }
-        // A port without TLS has its error already.
+        // A port without TLS has already been reported.
         if self.admits_any_client() && self.tls.clients.cert.is_some() && !self.listen.insecure {
             let address = self.listen.clients.clone();
             errors.push(SettingsError::NoAuthentication { address });

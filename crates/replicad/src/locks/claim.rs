@@ -22,7 +22,8 @@ pub(crate) struct Claim {
 }
 
 impl Locks {
-    /// Asks for the lock of `key`. `sharing` gets the replica that this node's writes go to.
+    /// Requests the lock of `key`. `sharing` is called with the replica that executes this node's
+    /// writes.
     ///
     /// Fails if too few of the key's replicas are reachable.
     pub(crate) fn claim(
@@ -102,8 +103,8 @@ impl Claim {
         }
     }
 
-    /// Keeps all the locks from now on, if none was given up since it was [`held`](Self::held).
-    /// Otherwise returns `false`, and what the command has read may be outdated.
+    /// Protects all the locks from preemption, if none was preempted since it was
+    /// [`held`](Self::held). Otherwise returns `false`, and the command's reads may be outdated.
     ///
     /// The claims must come from the same [`Locks`].
     pub(crate) fn begin(claims: &[Self]) -> bool {

@@ -1,4 +1,4 @@
-//! The side of the locks at which the commands are: collecting and renewing grants.
+//! The requesting side of the locks: collects and renews the replicas' grants for each command.
 
 use replica::{NodeId, RequestError};
 use smallvec::SmallVec;
@@ -12,7 +12,7 @@ use super::{LEASE_MS, Outbox, Priority, Seat, Seats, TICK_MS};
 /// How often a command that waits repeats its request.
 const RESEND_MS: u64 = LEASE_MS / 2;
 
-/// The age of its latest request from which a command that has the lock repeats it at each tick.
+/// A holder renews its grants at a tick if its latest request is at least this old.
 const RENEW_MS: u64 = TICK_MS / 2;
 
 /// The claims of one node's commands, by their numbers.
@@ -38,7 +38,7 @@ pub(super) struct Pending {
     pub(super) waker: Option<Waker>,
 }
 
-/// A replica's grant, which has lasted since the claim got the lock or had it under a lease.
+/// A replica's grant. It was received while the claim waited for the lock, or during its lease.
 struct Grant {
     replica: NodeId,
     serial: u64,
@@ -48,9 +48,9 @@ struct Grant {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Phase {
     Waiting,
-    /// The command has the lock, and gives it up for an older one.
+    /// The command holds the lock, and an older command can preempt it.
     Held,
-    /// The command keeps the lock.
+    /// The command holds the lock, and can no longer be preempted.
     Begun,
     /// The write has completed after the lease, so the grants are being renewed.
     Ending,
@@ -185,7 +185,7 @@ const fn no_majority(acknowledged: usize, needed: usize) -> RequestError {
 }
 
 impl Pending {
-    /// Returns how often the claim has given the lock up.
+    /// Returns how often the claim has released its grants and started again.
     pub(super) const fn attempt(&self) -> u32 {
         self.ticket.attempt
     }

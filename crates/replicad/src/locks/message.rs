@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The messages about locks that one node sends to another at one time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
-    /// The latest priority that the sender has heard of.
+    /// The sender's Lamport clock: the youngest priority that it has seen.
     pub(super) clock: u64,
     pub(super) messages: Vec<Message>,
 }

@@ -1,4 +1,4 @@
-//! A replica's side of the locks: who holds each, and who waits.
+//! The granting side of the locks: a replica's table of the holders and waiters of each lock.
 
 use replica::NodeId;
 use smallvec::SmallVec;
@@ -13,12 +13,12 @@ const WAITER_SILENCE_MS: u64 = 2 * LEASE_MS;
 /// How long a holder may take to reply to a probe while its node is reachable, and only slow.
 const SLOW_REPLY_MS: u64 = 10 * LEASE_MS;
 
-/// How long a silent holder keeps a lock that nobody wants. Its release may have been lost.
+/// How long a silent holder keeps a lock without waiters. The holder's release may have been lost.
 const HOLDER_SILENCE_MS: u64 = 300_000;
 
 pub(super) struct Table {
     locks: BTreeMap<Name, Lock>,
-    /// For each partition of which this node is a replica, its term.
+    /// The current epoch of each partition of which this node is a replica.
     terms: Vec<Option<Term>>,
     running: Vec<NodeId>,
     next_serial: u64,
@@ -28,11 +28,11 @@ pub(super) struct Table {
 #[derive(Clone, Copy)]
 struct Term {
     epoch: u32,
-    /// When all grants of earlier processes and epochs have run out.
+    /// The time at which all grants of earlier processes and epochs have expired.
     open_ms: u64,
 }
 
-/// Both lists are sorted by ticket.
+/// The holders and waiters of one lock, each sorted by ticket.
 #[derive(Default)]
 struct Lock {
     holders: SmallVec<[Holder; 1]>,
@@ -44,7 +44,7 @@ struct Lock {
 struct Request {
     ticket: Ticket,
     sharing: Sharing,
-    /// By the clock of the command's node.
+    /// The time at which the request was sent, by the clock of the command's node.
     sent_ms: u64,
     received_ms: u64,
 }
@@ -52,9 +52,9 @@ struct Request {
 struct Holder {
     request: Request,
     serial: u64,
-    /// Whether it was told since the last tick that an older command waits.
+    /// Whether the holder was notified since the last tick that an older command waits.
     is_told: bool,
-    /// When it was first asked to renew its request.
+    /// The time at which the holder was first asked to renew its request.
     probed_ms: Option<u64>,
 }
 
@@ -80,7 +80,7 @@ impl Table {
             let open_ms = if seats.is_first_start && epoch == 0 {
                 0
             } else {
-                // A former replica accepts requests until it next reads its seats.
+                // A former replica accepts requests until it next reads the layout.
                 now_ms + TICK_MS + LEASE_MS
             };
             let current = term.filter(|it| it.epoch == epoch);
@@ -179,7 +179,8 @@ impl Lock {
     }
 
     /// Grants the lock to the oldest waiter if the holders admit it, and to all that may share it
-    /// with that waiter. Asks the holders to give way if they are all younger than a waiter.
+    /// with that waiter. Asks the holders to release the lock if they are all younger than a
+    /// waiter.
     fn advance(&mut self, name: Name, next_serial: &mut u64, outbox: &mut Outbox) {
         let held_as = self.holders.first().map(|it| it.request.sharing);
         if let Some(first) = self.waiters.first().copied()

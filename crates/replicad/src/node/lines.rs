@@ -1,4 +1,4 @@
-//! The requests that follow one which waits for room, by connection.
+//! A queue (a *line*) for each connection whose earlier request is delayed by flow control.
 //!
 //! A keyspace may start a small request ahead of a large one, and knows nothing of the other
 //! keyspace. A connection's later requests therefore wait here, which keeps them in order. Their
@@ -32,7 +32,7 @@ impl Lines {
         self.0.contains_key(&connection)
     }
 
-    /// Records that the request `first` of a connection waits for room.
+    /// Records that the request `first` of a connection is delayed by flow control.
     pub(super) fn open(&mut self, connection: usize, first: RequestId) {
         let behind = VecDeque::new();
         self.0
@@ -51,8 +51,8 @@ impl Lines {
         self.0.keys().copied().collect()
     }
 
-    /// Takes the next request of a connection, unless the previous one `is_queued`. Closes a line
-    /// that has none.
+    /// Takes the next request of a connection, unless the previous one `is_queued`. Closes the line
+    /// if it is empty.
     pub(super) fn next(
         &mut self,
         connection: usize,

@@ -84,7 +84,8 @@ impl Network {
     }
 }
 
-/// Describes the partitions of `node`. `is_new` says that its cluster has begun with this process.
+/// Describes the partitions of `node`. `is_new` means that the cluster was bootstrapped while this
+/// process ran.
 pub(super) fn seats(node: &Node<Records>, is_new: bool) -> Seats {
     let layout = node.layout();
     let seat = |partition| {

@@ -132,7 +132,8 @@ impl<S: StringPolicy> Server<S> {
 }
 
 impl<S: StringPolicy> Service for Server<S> {
-    /// A query is sent once, and is lost with the connection or the process that it went to.
+    /// Ends the queries in flight to `peer`. A query is sent once, so a reconnection may have lost
+    /// it.
     fn connected(&self, peer: NodeId) {
         self.with_network(|it| crate::model::lock(&it.questions).abandon(peer));
     }

@@ -35,7 +35,7 @@ pub(super) struct Spaces<S: StringPolicy> {
     pub(super) types: Node<Records>,
     /// The most bytes of results that a peer message can carry.
     pub(super) max_forwarded_reply_bytes: usize,
-    /// Whether the cluster has begun with this start of the node.
+    /// Whether the cluster was bootstrapped during this run of the node.
     pub(super) is_new: bool,
     /// `None` if the layout never changes.
     following: Option<Following>,
@@ -167,16 +167,17 @@ impl<S: StringPolicy> Spaces<S> {
         Ok(())
     }
 
-    /// Starts the requests whose predecessors no longer wait for room. The actor takes the changes
-    /// of a batch after its outputs, so those of these requests are committed in time.
+    /// Starts the requests whose predecessors are no longer delayed by flow control. The event loop
+    /// takes a batch's changes after its outputs, so these requests' changes join the same commit.
     fn advance_lines(&mut self, outputs: &mut Vec<Output<Self>>) {
         let connections = self.lines.connections();
         if connections.is_empty() {
             return;
         }
         let now = self.admission.now();
-        // While no request starts, each would wait in vain after the other. Once one starts, the
-        // clients are only slowed down again, or their own pipelines would prolong the refusals.
+        // While the node refuses requests, the time in a line counts against the timeout. Otherwise
+        // each request would wait a full timeout after its predecessor. Once requests start again,
+        // that time no longer counts, or the clients' own pipelines would prolong the refusals.
         let is_refusing = self.keyspaces().any(|keyspace| {
             let pressure = keyspace.pressure(now);
             pressure.is_overloaded && pressure.is_refusing

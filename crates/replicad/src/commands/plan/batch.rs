@@ -65,7 +65,7 @@ pub(in crate::commands) fn start(
     let under_way = Arc::clone(&session.under_way);
     let locks = session.backend().locks().clone();
     Started::resumed(async move {
-        // An earlier command may wait for a lock, so none may be held while waiting for it.
+        // An earlier command may wait for a lock, so hold no lock while waiting for that command.
         under_way.idle().await;
         |_: &mut Session| {
             Started::held(async {
@@ -124,7 +124,7 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
         if is_awaited { reply.awaited() } else { reply }
     }
 
-    /// Starts the runs. `path` is that of the only run, if there is only one.
+    /// Starts the runs. `path` is set if the batch has exactly one run.
     fn run(self, path: Option<Path>, under_way: Arc<UnderWay>) -> Started {
         let mut window = Window {
             waiting: self.runs.into_iter(),

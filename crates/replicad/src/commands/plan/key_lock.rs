@@ -23,7 +23,7 @@ pub(super) struct KeyLock {
     locks: Locks,
     key: Bytes,
     priority: Priority,
-    /// Gets the replica that this node's writes go to.
+    /// Returns how the lock is shared, given the replica that executes this node's writes.
     sharing: fn(NodeId) -> Sharing,
     claim: Option<Claim>,
     has_begun: bool,
@@ -34,7 +34,7 @@ pub(super) struct KeyLock {
 }
 
 impl KeyLock {
-    /// Chooses the sharing that `ops` probably need. Asks for nothing yet.
+    /// Chooses how `ops` can probably share the lock. Does not request the lock yet.
     pub(super) fn new(asker: &Asker, key: &Bytes, ops: &[Op]) -> Self {
         let backend = &asker.shared.backend;
         let creates_string = |op: &Op| match op.step() {
@@ -61,7 +61,7 @@ impl KeyLock {
         }
     }
 
-    /// Takes over a claim that has begun.
+    /// Takes over a lock that the run's transaction holds and can no longer lose to preemption.
     pub(super) fn begun(asker: &Asker, key: &Bytes, priority: Priority, claim: Claim) -> Self {
         Self {
             locks: asker.shared.backend.locks().clone(),
@@ -77,8 +77,8 @@ impl KeyLock {
 
     /// Returns the sharing for one of several keys that a transaction writes.
     ///
-    /// Additions of one shape commute, so two transactions may apply them to two keys in different
-    /// orders.
+    /// Additions with the same kinds of step and the same deadline commute, so two transactions may
+    /// apply them to two keys in different orders.
     pub(super) fn sharing_in_transaction(
         ops: &[Op],
         level: Level,
@@ -163,14 +163,15 @@ impl KeyLock {
         !self.is_one_of_many
     }
 
-    /// Keeps the lock from now on. Returns `false` if the run has had to give it up since it was
+    /// Protects the lock from preemption. Returns `false` if the lock was preempted since it was
     /// [`held`](Self::held).
     pub(super) fn begin(&mut self) -> bool {
         self.has_begun = Claim::begin(self.claim.as_slice());
         self.has_begun
     }
 
-    /// Releases the lock. If it was lost on the way, replaces the `results` with errors.
+    /// Releases the lock. If the run lost the lock before its last write completed, replaces the
+    /// `results` with errors.
     pub(super) async fn end(mut self, results: &mut [OpResult], has_changed: bool) {
         self.release().await;
         for result in results.iter_mut().filter(|it| self.was_lost && it.is_ok()) {
@@ -186,8 +187,9 @@ impl KeyLock {
     }
 }
 
-/// Returns whether one of several `ops` is not for the type that `round` writes. Its result then
-/// comes from the survey, and another holder could write between that and the round.
+/// Returns whether one of several `ops` is not for the type that `round` writes. That operation's
+/// result then comes from the earlier read of the key, and another holder could write between the
+/// read and the round.
 fn mixes_types(round: &Round, ops: &[Op]) -> bool {
     let is_for_other_type = |op: &Op| match op {
         Op::String(Step::Increment { .. }) => false,

@@ -161,7 +161,8 @@ impl KeyRun {
         if self.lock.is_none() && self.rules.level != Level::One {
             self.lock = Some(KeyLock::new(&self.asker, &self.key, &self.ops));
         }
-        // A guess may miss, so the command keeps its place in the write queue meanwhile.
+        // The guess that the key holds a string may be wrong, so the command keeps its place in the
+        // write queue meanwhile.
         let guess = (entry.is_first_write().then(|| self.steps_for_string())).flatten();
         let is_held = self.lock.as_mut().is_none_or(KeyLock::request);
         let survey = (is_held && guess.is_none()).then(|| self.survey());
@@ -277,7 +278,8 @@ impl KeyRun {
         is_string.then(|| vec![Step::Exists, step])
     }
 
-    /// Runs [those steps](Self::steps_for_string). Returns no result if the string was gone.
+    /// Runs [steps that assume a string](Self::steps_for_string). Returns no result if the key no
+    /// longer holds one.
     async fn guess(&mut self, steps: Vec<Step>, entry: &Entry) -> Result<Vec<OpResult>, Reply> {
         if let Some(lock) = &mut self.lock {
             lock.held().await?;
@@ -323,7 +325,7 @@ impl KeyRun {
                 Some(steps) => self.guess(steps, &entry).await,
                 None => self.round(first.take(), &mut entry, &mut repeats).await,
             };
-            // Another replica can take over, but not beside the other holders of the lock.
+            // Another replica can execute the writes only if the run holds the lock alone.
             let may_move = self.asker.coordinator.take().is_some();
             match done {
                 Ok(done) => {
@@ -350,8 +352,8 @@ impl KeyRun {
         }
     }
 
-    /// Waits for the turn of a round's writes, and keeps the lock for them. Returns `false` if the
-    /// key must be surveyed again.
+    /// Waits until a round's writes may be submitted, and protects the lock from preemption.
+    /// Returns `false` if the key must be read again.
     async fn secure(
         &mut self,
         round: &Round,

@@ -54,8 +54,9 @@ pub struct StepRequest {
     /// An optional check of whether the key also has a counter, set or hash, which saves a separate
     /// read. It is ignored unless the steps operate on a string.
     pub probe: Option<RecordProbe>,
-    /// Whether `floor` comes from a read of the key at `level`. A replica then executes steps on the
-    /// record, or a lone delete of the string, without another read, and so in order of arrival.
+    /// Whether the causal dependencies in `floor` come from a read of the key at `level`. A replica
+    /// then executes steps on the record, or a lone delete of the string, without another read, and
+    /// so in order of arrival.
     pub(crate) has_read: bool,
     /// The other node that must execute the steps, if it matters which replica does.
     pub(crate) coordinator: Option<NodeId>,
