@@ -8,6 +8,11 @@
 //! bulk gives way to delay before anything is lost.
 //!
 //! Lag counts only while there are short requests: without them long values may take all there is.
+//!
+//! A limit on the bytes in flight cannot replace the pauses, because even a small amount keeps all
+//! nodes busy. Lowering the storage thread's priority would lengthen the window in which a crash
+//! loses writes. A node that is saturated with small requests passes as few as 20 large commands or
+//! replies a second, and does not consider the load of other nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -42,7 +42,8 @@ pub(super) struct LoadOptions {
     file: PathBuf,
     #[command(flatten)]
     read: ReadOptions,
-    /// Load a dump even if its counters already exist. The dump's counts are added to them.
+    /// Load a dump even if its counters already exist. The dump's counts are added to them. Any
+    /// RESP input that has only the commands of a dump counts as one.
     #[arg(long)]
     add_to_counters: bool,
     /// Timestamp for rows that have none. Needed if the cluster orders writes by client-supplied

@@ -22,7 +22,8 @@ pub(super) struct NodeOptions {
 enum Action {
     /// Simulate the failure of a node (single-process clusters only).
     ///
-    /// The node loses its data and rejects every data command until it is recovered.
+    /// The node loses its data and rejects every data command until it is recovered, even across
+    /// restarts.
     Fail {
         /// ID of the node.
         node: u32,

@@ -37,7 +37,8 @@ pub(super) struct Connection {
     /// Flags override environment variables, which override the file in REPLICAD_CONFIG. With
     /// --config, the variables are ignored, except for a password that the file lacks. The file
     /// supplies a password only through auth.password_file. If cluster.nodes has no client address
-    /// for the node, listen.clients is used, so add --address from another host.
+    /// for the node, listen.clients is used, so add --address from another host. `start` and
+    /// `compact` ignore REPLICAD_CONFIG.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Client port of the node to connect to, on this machine [default: 7001].

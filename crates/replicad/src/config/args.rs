@@ -12,7 +12,8 @@ use super::settings::Settings;
 /// Which settings a node is started with.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ConfigArgs {
-    /// Configuration file (TOML). `replicad config` prints a template.
+    /// Configuration file (TOML), in UTF-8 or in UTF-16 with a byte order mark. `replicad config`
+    /// prints a template.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Override one setting. Takes precedence over the file and the environment. May be repeated.

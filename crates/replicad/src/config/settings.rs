@@ -303,6 +303,7 @@ settings! {
         /// that replace deleted keys may exceed the limit by 20 %. 0 means no limit.
         max_memory_bytes: u64 = Integer(0, 1 << 50, "bytes"), Preset("0");
         /// Maximum size of a key. If you lower the limit, stored keys above it can still be read and deleted, but not written.
+        /// Send R.DEL of such a key to a node that stores it.
         max_key_bytes: usize = Integer(1, 32 * MIB, "bytes"), Preset("65536");
         /// Maximum size of a value. Command arguments other than keys and values are limited to the larger of max_key_bytes and
         /// max_value_bytes.

@@ -17,7 +17,8 @@ pub(super) struct ChangeArgs {
     /// Remove a running node. It must keep running until the change is complete.
     #[arg(long, value_name = "ID", value_parser = node_id)]
     remove: Vec<NodeId>,
-    /// Move all partitions of node OLD to the new node NEW, and remove OLD.
+    /// Move all partitions of node OLD to the new node NEW, and remove OLD. NEW also gets the zone
+    /// and the weight of OLD.
     #[arg(long, value_name = "OLD=NEW", value_parser = replacement)]
     replace: Vec<(NodeId, NodeId)>,
     /// Remove a node that is gone for good. Writes that only this node holds are lost.
