@@ -145,12 +145,12 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     this.#slot.restore(version);
   }
 
-  /** Reverts this client's last step. Returns `false` if there is none. */
+  /** Reverts this client's last step that still has an effect. Returns `false` if none has. */
   undo(): boolean {
     return this.travel("undo") !== null;
   }
 
-  /** Reverts the last undo. Returns `false` if there is none. */
+  /** Reverts the last undo that still has an effect. Returns `false` if none has. */
   redo(): boolean {
     return this.travel("redo") !== null;
   }

@@ -205,7 +205,8 @@ impl Server {
     /// devices reconnect to another node.
     ///
     /// On a public network, put a proxy in front that provides TLS. A socket has ten seconds for
-    /// its HTTP request, and less while many others are sending theirs.
+    /// its HTTP request, and less while many others are sending theirs. The request may take up
+    /// to 64 KiB.
     ///
     /// For load balancers, a plain `GET /` has the status 200 while the node is
     /// [ready](Node::ready), and otherwise 503. The same holds for [`routes`](Self::routes).

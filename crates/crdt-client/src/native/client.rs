@@ -49,7 +49,8 @@ pub struct Client {
 impl Client {
     /// Starts a client that saves to `directory`, which is created if necessary. It does not wait
     /// for a connection. Use one directory for each user and cluster. If an earlier client of this
-    /// program is still stopping there, the call waits for it.
+    /// program is still stopping there, the call waits for it. On Unix, only the owner can read the
+    /// files and directories that the client creates.
     ///
     /// # Errors
     /// Fails if a URL is invalid, or if the directory cannot be used or is in use.

@@ -1,4 +1,7 @@
 //! The storage of a map's entries, with hash lookups, ordered iteration and cheap snapshots.
+//!
+//! A persistent tree alone compares about 17 keys per lookup, and a concurrent hash map has neither
+//! order nor snapshots. Nodes set a random seed for the hash, so clients cannot choose slow keys.
 
 mod keys;
 mod order;

@@ -245,6 +245,8 @@ impl Builder {
 
     /// Authenticates and encrypts the connections between nodes with mutual TLS and your own
     /// certificates. Unlike with a `secret`, you can lock out a single node.
+    ///
+    /// TLS uses the process's default rustls provider if one is installed, and otherwise `ring`.
     pub fn tls(mut self, tls: PeerTls) -> Self {
         self.tls = Some(tls);
         self

@@ -33,8 +33,8 @@ impl<V: Value> Node<V> {
     ///
     /// 1. Create each node's data directory with [`restore_snapshot`](crate::disk::restore_snapshot).
     /// 2. Start all nodes with their usual settings.
-    /// 3. Call [`accept_data_loss`](Self::accept_data_loss) on each node, to accept the loss of the
-    ///    writes that the snapshots lack.
+    /// 3. Call [`accept_data_loss`](Self::accept_data_loss) on each node, starting with the newest
+    ///    snapshot, to accept the loss of the writes that the snapshots lack.
     ///
     /// # Errors
     /// Fails if the node is not running or has no data directory, if `path` exists, or if the copy

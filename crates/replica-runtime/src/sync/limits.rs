@@ -23,6 +23,9 @@ use crate::system::lock;
 /// An open document takes twice its memory once server code has edited it, or a device has edited a
 /// `Merged` field. Each processor core can also decode one large input, which briefly takes up to
 /// four times `document_memory_bytes`.
+///
+/// With its history, a document can take 17 times the size limit on disk, or 33 times after
+/// removals. Its stored changes can take three times as much until they are compacted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
