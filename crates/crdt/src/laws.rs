@@ -24,7 +24,7 @@
 //! # Testing your own type
 //!
 //! Enable the feature of each framework that should generate scripts: `proptest`, `quickcheck`, or
-//! `arbitrary` for fuzzers. The crate named `crdt` on crates.io is unrelated, so name the repository:
+//! `arbitrary` for fuzzers.
 //!
 //! ```toml
 //! crdt = { git = "https://REPOSITORY-URL", features = ["arbitrary", "proptest", "quickcheck"] }
