@@ -409,9 +409,9 @@ settings! {
     pub struct Timeouts in "timeouts" {
         /// Timeout for a client request, unless the request specifies a shorter one. It includes
         /// the time in the node's input queue, but normally not the wait for the connection's
-        /// earlier commands. A command may wait this long for each of its lock, its read and its
-        /// write. If that exceeds the client's socket timeout (5 s in redis-py and go-redis), the
-        /// client resends the command, which may then run twice.
+        /// earlier commands. A command on one key gets `UNCERTAIN` if its lock, its read and its
+        /// write take over 2.25 times this long. Keep that below the client's socket timeout (5 s
+        /// in redis-py and go-redis), after which the client resends the command.
         request_ms: u64 = UP_TO_AN_HOUR, Preset("2000");
         /// How long the node waits for a peer's reply before it retransmits a message. The wait doubles with each
         /// retransmission, and is longer while replies are slow.
