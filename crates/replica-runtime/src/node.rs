@@ -184,8 +184,8 @@ impl<V: Value> Node<V> {
 
     /// Returns a snapshot of this node's state, without contacting its peers.
     ///
-    /// While any key is set to expire, and with documents, this takes time linear in the number of
-    /// keys.
+    /// This takes time linear in the number of expired keys that are still stored. With documents, and
+    /// with `Edits` or tables that can expire, it is linear in the number of all keys.
     pub fn status(&self) -> Status {
         Status::of(&self.engine)
     }

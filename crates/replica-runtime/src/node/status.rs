@@ -288,8 +288,8 @@ fn sum<P: Policy>(service: &NodeService<P>, count: impl Fn(&Partition<P>) -> usi
     machine.map_or(0, |it| it.node.partitions().map(|(_, it)| count(it)).sum())
 }
 
-/// Counts the keys with a value. Scans a snapshot of each partition that has keys with deadlines,
-/// or documents, whose deletion markers count as entries.
+/// Counts the keys with a value. Scans a snapshot of a partition if its counters cannot tell, as with
+/// documents, whose deletion markers count as entries.
 fn key_count<P: Policy>(service: &NodeService<P>) -> usize {
     let Some(mailbox) = service.mailbox() else {
         return 0;
@@ -299,10 +299,13 @@ fn key_count<P: Policy>(service: &NodeService<P>) -> usize {
     let unix_ms = service.clock.unix_ms();
     for (_, partition) in mailbox.read().node.partitions() {
         let replica = partition.replica();
-        if holds_documents::<P>() || partition.expiring_count() + partition.remains_count() > 0 {
+        // A last-writer-wins value expires as a whole. Of any other value, later writes may stay.
+        let may_stay = !P::BY_TIME && partition.expiring_count() > 0;
+        if holds_documents::<P>() || may_stay || partition.remains_count() > 0 {
             snapshots.push(replica.snapshot());
         } else {
-            count += replica.map().entry_count() - replica.tombstone_count();
+            let absent = replica.tombstone_count() + partition.expired_count(unix_ms);
+            count += replica.map().entry_count().saturating_sub(absent);
         }
     }
     let cells = snapshots.iter().flat_map(|map| map.visible());

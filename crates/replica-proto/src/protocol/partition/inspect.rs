@@ -99,12 +99,15 @@ impl<P: Policy> Partition<P> {
     /// Returns the number of deleted and expired keys that a gossip node still stores, and will remove
     /// after their grace period. Takes time linear in the number of expired keys.
     pub fn unswept_count(&self) -> usize {
-        let deadlines = self.cx.local.deadlines();
-        let expired = self
-            .cx
-            .is_gossip()
-            .then(|| deadlines.expired(self.cx.now.unix_ms).count());
-        deadlines.deleted_count() + expired.unwrap_or(0)
+        let cx = &self.cx;
+        let expired = cx.is_gossip().then(|| self.expired_count(cx.now.unix_ms));
+        cx.local.deadlines().deleted_count() + expired.unwrap_or(0)
+    }
+
+    /// Returns the number of stored keys whose deadline is at or before `unix_ms`. Takes time linear
+    /// in that number.
+    pub fn expired_count(&self, unix_ms: u64) -> usize {
+        self.cx.local.deadlines().expired(unix_ms).count()
     }
 
     /// Serves a read at level `One` from local state, without modifying the partition.

@@ -103,3 +103,21 @@ async fn grace_period_that_would_do_nothing_is_refused() {
     let started = quorums.purge_tombstones_after(HOUR).start::<Text>().await;
     assert!(matches!(started, Err(StartError::NoPurgeByAge)));
 }
+
+#[tokio::test]
+async fn status_counts_neither_deleted_nor_expired_keys() -> TestResult {
+    let cluster = Cluster::<Text>::gossip_with(1, patient).await;
+    let node = cluster.node(1);
+    node.put("lasting", &text("a")).await?;
+    for (key, ttl) in [("short", HOUR / 4), ("long", HOUR), ("deleted", HOUR / 4)] {
+        node.put_with_ttl(key, &text("a"), ttl).await?;
+    }
+    node.delete("deleted").await?;
+    assert_eq!(node.status().keys, 3);
+
+    for keys in [2, 1] {
+        cluster.advance_clocks(HOUR * 2 / 3).await;
+        assert_eq!(node.status().keys, keys);
+    }
+    Ok(())
+}
