@@ -410,26 +410,26 @@ fn write_without_sending(cluster: &Cluster, node: NodeId, command: Command) {
 }
 
 #[test]
-fn write_to_all_wins_over_a_write_that_only_one_peer_has() {
-    for nodes in [2, 3, 5] {
+fn write_wins_over_a_quorum_write_that_its_coordinator_has_missed() {
+    for nodes in [3, 4, 5] {
         let cluster = cluster(nodes);
-        let write = |value| {
-            let request = Request::new(put("key", value), Level::All);
-            let outcome = cluster.node(NodeId(1)).execute(request).expect("no faults");
-            assert_eq!(outcome.met().level, Level::All);
-            for node in 1..=nodes {
-                let read = cluster
-                    .node(NodeId(node))
-                    .get(b"key", Level::One, <[u8]>::to_vec);
-                assert_eq!(read, Ok(Some(value.as_bytes().to_vec())), "node {node}");
-            }
+        let write = |node, value, level| {
+            let request = Request::new(put("key", value), level);
+            let written = cluster.node(NodeId(node)).execute(request);
+            assert_eq!(written.map(|it| it.met().level), Ok(level));
         };
-        write("first");
-        write("second");
+        write(1, "first", Level::All);
+        cluster.partition(&[NodeId(1)], &Vec::from_iter((2..=nodes).map(NodeId)));
         for _ in 0..5 {
-            write_without_sending(&cluster, NodeId(nodes), put("key", "later by its clock"));
+            write(2, "later by its clock", Level::Quorum);
         }
-        write("third");
+        cluster.heal();
+
+        write(1, "last", Level::All);
+        for node in (1..=nodes).map(|id| cluster.node(NodeId(id))) {
+            let read = node.get(b"key", Level::One, <[u8]>::to_vec);
+            assert_eq!(read, Ok(Some(b"last".to_vec())), "{node:?}");
+        }
     }
 }
 
