@@ -101,18 +101,19 @@ impl<P: Policy> Engine<P> {
             acknowledged, met, ..
         }) = &mut answer
         {
-            if stored <= peers.len() {
+            let needed = match level {
+                Level::All => peers.len() + 1,
+                _ => own.config().write_quorum as usize,
+            };
+            // A request would wait in vain for the other peers, and end with the same error.
+            if stored < needed {
                 return Err(RequestError::Deadline {
                     answered: stored,
-                    needed: peers.len() + 1,
+                    needed,
                     may_take_effect: true,
                 });
             }
-            // A request would reply as soon as a quorum has the write.
-            *acknowledged = match level {
-                Level::All => stored,
-                _ => own.config().write_quorum as usize,
-            };
+            *acknowledged = needed;
             met.level = level;
         }
         answer
