@@ -419,10 +419,15 @@ fn write_wins_over_a_quorum_write_that_its_coordinator_has_missed() {
             assert_eq!(written.map(|it| it.met().level), Ok(level));
         };
         write(1, "first", Level::All);
-        cluster.partition(&[NodeId(1)], &Vec::from_iter((2..=nodes).map(NodeId)));
+        // Nobody is notified of a cut, so node 1 does not catch up as soon as it heals.
+        (2..=nodes).for_each(|id| cluster.cut(NodeId(id), NodeId(1)));
         for _ in 0..5 {
             write(2, "later by its clock", Level::Quorum);
         }
+        let stale = cluster
+            .node(NodeId(1))
+            .get(b"key", Level::One, <[u8]>::to_vec);
+        assert_eq!(stale, Ok(Some(b"first".to_vec())));
         cluster.heal();
 
         write(1, "last", Level::All);
