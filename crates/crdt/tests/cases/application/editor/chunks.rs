@@ -220,14 +220,57 @@ fn merge_of_a_grown_file_decodes_only_its_new_chunks() {
         for text in ["a", "b", "c"] {
             assert!(!writer.write(text));
             let file = writer.chunks.concat();
-            let merge = allocation_counter::measure(|| drop(reader.merge(&file).unwrap()));
+            let mut paths = Vec::new();
+            let merge = allocation_counter::measure(|| paths = reader.merge(&file).unwrap());
             allocations = merge.count_total;
+            assert_eq!(
+                Vec::from_iter(paths.iter().map(ToString::to_string)),
+                ["/title"]
+            );
             assert_eq!(*reader, *writer.doc);
             assert_eq!(reader.merge(&file).unwrap(), []);
         }
         allocations
     });
     assert!(allocations[1] < 2 * allocations[0], "{allocations:?}");
+}
+
+#[test]
+fn merging_grown_files_equals_merging_whole_states() {
+    let from_template = || {
+        let mut doc = empty();
+        doc.fill_template(&json!({"title": "Groceries", "lines": ["milk", "tea"]}))
+            .unwrap();
+        doc
+    };
+    // A handle remembers the chunks of 64 files.
+    for devices in [1, 3, 70] {
+        let mut writers = Vec::from_iter((0..devices).map(|_| Tab {
+            doc: from_template(),
+            saved: SavePoint::default(),
+            chunks: Vec::new(),
+        }));
+        let (mut reader, mut expected) = (from_template(), from_template());
+        for round in 0..4 {
+            for writer in &mut writers {
+                writer.doc.change(|book| match round {
+                    1 => book.title().set(""),
+                    2 => book.votes().add(1),
+                    _ => book.lines().push(|it| it.push_str("jam")),
+                });
+                writer.save();
+                let paths = reader.merge(&writer.chunks.concat()).unwrap();
+                let paths = Vec::from_iter(paths.iter().map(ToString::to_string));
+                assert_eq!(paths, merge(&mut expected, &writer.doc), "round {round}");
+            }
+            assert_eq!(*reader, *expected);
+        }
+        assert!(writers.iter().all(|it| it.chunks.len() > 1));
+        assert_eq!(
+            (reader.title.len(), reader.lines.len()),
+            (0, 2 + 2 * devices)
+        );
+    }
 }
 
 #[test]
