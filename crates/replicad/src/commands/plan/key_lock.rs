@@ -37,11 +37,14 @@ impl KeyLock {
     /// Chooses how `ops` can probably share the lock. Does not request the lock yet.
     pub(super) fn new(asker: &Asker, key: &Bytes, ops: &[Op]) -> Self {
         let backend = &asker.shared.backend;
-        let creates_string = |op: &Op| match op.step() {
-            Some(Step::Increment { .. }) => asker.level == Level::Linearizable,
+        // Increments of a string are atomic, so those of all nodes can run at the same time.
+        let writes_string = |op: &Op| match op.step() {
+            Some(Step::Increment { .. }) => {
+                asker.level == Level::Linearizable || backend.peek(Space::Strings, key)
+            }
             step => matches!(step, Some(Step::Put { .. })),
         };
-        let sharing: fn(NodeId) -> Sharing = if !ops.iter().any(creates_string) {
+        let sharing: fn(NodeId) -> Sharing = if !ops.iter().any(writes_string) {
             Sharing::Coordinator
         } else if ops.iter().all(|op| op.step().is_some()) && !backend.peek(Space::Types, key) {
             |_| Sharing::Strings

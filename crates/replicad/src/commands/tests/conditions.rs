@@ -2,6 +2,8 @@
 
 use super::script::on_both_kinds_of_node;
 use super::*;
+use crate::backend::Backend as _;
+use crate::locks::Sharing;
 use crate::model::store::Kinds;
 use crate::model::store::{ConflictPolicy, Steps};
 use replica::api::Mode;
@@ -75,6 +77,25 @@ fn an_integer_string_is_incremented_in_place() {
          INCRBY m 9223372036854775807 => 9223372036854775807; INCR m => -ERR increment or decrement
          INCRBY m x => -ERR value is not; DECRBY m -9223372036854775808 => -ERR decrement would",
     );
+}
+
+#[test]
+fn increment_shares_the_lock_of_conditional_writes_only_for_a_string() {
+    for (creation, is_shared) in [("SET n 1 => OK", true), ("INCR n => 1", false)] {
+        let mut c = Connection::new();
+        c.script(creation);
+        let locks = c.node.locks().clone();
+        let other = locks.claim(b"n", locks.next_priority(), |_| Sharing::Strings);
+        let Started::Waiting(mut reply) = c.start("INCR n") else {
+            panic!("a write waits")
+        };
+
+        let early = (0..100).find_map(|_| poll(&mut reply));
+        assert_eq!(early.is_some(), is_shared, "{creation}");
+        drop(other.expect("the node serves"));
+        let reply = early.unwrap_or_else(|| ready(&mut reply));
+        assert_eq!(reply, Reply::Integer(2));
+    }
 }
 
 #[test]

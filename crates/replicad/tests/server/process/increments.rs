@@ -55,7 +55,8 @@ fn concurrent_increments_of_a_string_are_all_counted_and_keep_its_deadline() -> 
         .arg(&["n", "100", "EXAT", "4000000000"])
         .exec(&mut client)?;
     cluster.until_equal();
-    increment_concurrently(&cluster, "QUORUM", 100)?;
+    let numbers = increment_concurrently(&cluster, "QUORUM", 100)?;
+    assert_eq!(BTreeSet::from_iter(numbers).len(), CLIENTS * per_client());
     assert_eq!(client.expire_time::<_, i64>("n")?, 4_000_000_000);
     Ok(())
 }
