@@ -1,4 +1,9 @@
 //! The command `ageing`: the cost of documents with a long history, beside yrs and loro.
+//!
+//! The time of an edit includes undo, patches and autosave, but not the writer's sync message.
+//! Every saved file can still merge with old replicas. yrs moves a card by removing it and
+//! inserting a copy. To reconnect, `Doc` sends a sketch, whereas the peers log removals and need
+//! only a version vector.
 
 mod growth;
 mod plot;

@@ -1,6 +1,9 @@
 //! The rows of "Calls": `get` and `put` of the five stores, through the calls that the guides teach.
 //!
 //! Each subject holds 100,000 keys, each with its own value, and is called in another random order.
+//!
+//! The calls go through a node that is a replica of the keys. The first pass only warms up. The
+//! gossip and causal stores share the bytes of a value, and the other stores copy them.
 
 mod in_process;
 pub mod instructions;

@@ -1,4 +1,7 @@
 //! Nested JSON documents in `OrJson`, dson, loro, yrs and automerge.
+//!
+//! Each record has three scalars, an array of three strings and an object of two scalars. An edit
+//! sets a number three keys deep. A merge decodes and applies 100 edits beside 100 concurrent ones.
 
 mod documents;
 mod editing;

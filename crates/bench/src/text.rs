@@ -1,4 +1,11 @@
 //! Replays recorded editing traces in `Text` and in four other libraries.
+//!
+//! Each edit is one change. A replay edits one replica, and only automerge produces deltas there. A
+//! join applies the encoded deltas to a second replica, and reads the text. `Text` gets one message
+//! for each edit, and the size of its delta includes the header and the checksums.
+//!
+//! The heap is measured after the replay, once loro has freed its caches and compacted its log.
+//! `Text` builds its index for remote edits only in a concurrent trace.
 
 mod editors;
 

@@ -1,4 +1,12 @@
 //! Measures the delta edits of a `Merged` set in a `Doc` that syncs with a peer after each edit.
+//!
+//! The writer doubles the set, one number at a time. The time covers the edit and a read. The bytes
+//! are those that the writer sends.
+//!
+//! ```sh
+//! cargo run --release --manifest-path crates/bench/Cargo.toml \
+//!     --no-default-features --features merged --bin merged
+//! ```
 
 use crdt::{Doc, GSet, Merged};
 use std::error::Error;

@@ -1,4 +1,11 @@
 //! Editing, undoing, saving, merging and opening a list of records.
+//!
+//! An edit finds its record by index, for which yrs walks the list. With a peer, the time covers
+//! both documents, and only ours sends acknowledgements. A merge includes the next edit.
+//!
+//! The heap includes the undo steps. yrs keeps all of them, and the others the last 1,000. The two
+//! states of a `Doc` share only their unedited chunks, so one keystroke is the best case for its
+//! heap.
 
 use std::cell::LazyCell;
 

@@ -1,4 +1,7 @@
 //! What one keystroke costs an editor: bytes to send and to save, and time to receive.
+//!
+//! The channel is reliable. The figures are medians, so they exclude the IDs and field names that
+//! only the first message carries.
 
 use cpu_time::ThreadTime;
 use crdt::document::SavePoint;

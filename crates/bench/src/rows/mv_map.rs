@@ -2,6 +2,8 @@
 //!
 //! Clones of our map share their entries until they are written. Each repetition therefore builds
 //! its own map, so that copying is not timed.
+//!
+//! Each write includes its delta. The peer keeps a version vector in each register.
 
 use crdt::Lattice;
 use crdts::CvRDT;

@@ -1,4 +1,6 @@
 //! The add-wins set beside `crdts::Orswot`.
+//!
+//! Each write includes its delta. Our set recognises an identical state by its digest.
 
 use crdt::Lattice;
 use crdts::{CmRDT, CvRDT};

@@ -1,4 +1,8 @@
 //! An empty node that catches up over a slow link, beside a new Redis replica.
+//!
+//! Redis holds the same random values, and sends one snapshot without metadata for merging. All
+//! connections share the link's rate, and the bytes include all their packets. Clients send a light
+//! load to the other nodes meanwhile.
 
 mod gossip;
 mod servers;

@@ -6,6 +6,9 @@
 //! - The clock is virtual, so overdue rounds never crowd out messages on a slow machine.
 //! - The transport moves messages as they are. chitchat's `ChannelTransport` would encode, decode
 //!   and compare each one.
+//!
+//! chitchat's time still includes detecting failures, compressing each delta to fit a datagram, and
+//! copying its state for watchers.
 
 use async_trait::async_trait;
 use chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport};

@@ -1,4 +1,8 @@
 //! The memory and CPU time that an in-process gossip store needs to converge.
+//!
+//! The nodes write in turn, and share the bytes of keys and values. Each run has its own process.
+//! Beside chitchat, both sides have chitchat's fanout, the same interval and loss, and a transport
+//! that encodes nothing.
 
 use cpu_time::ProcessTime;
 use replica::GossipStore;

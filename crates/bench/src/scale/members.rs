@@ -1,4 +1,8 @@
 //! Gossip clusters of identical processes over loopback, beside chitchat's.
+//!
+//! All processes start with one seed. Ours run `Node::gossip` with its defaults. chitchat runs over
+//! UDP, with the interval and the failure detector of its default configuration. chitchat announces
+//! no shutdown, so its members detect a shutdown as they detect a crash.
 
 mod node;
 mod processes;

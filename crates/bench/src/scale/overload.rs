@@ -1,4 +1,9 @@
 //! Three `replicad` nodes that are offered five times as many writes as they can serve.
+//!
+//! The nodes fsync each write. The peak is the best closed-loop rate of three pipeline depths, so
+//! it is not comparable with the rates of other rows. An open loop then offers the overload. After
+//! the last reply, the closed loop runs again. The phases run in sequence, so their ratios include
+//! the machine's noise.
 
 use bytes::BytesMut;
 use std::io;

@@ -1,4 +1,6 @@
 //! Many clients that write one key through all nodes. Error replies are a figure of these rows.
+//!
+//! The nodes fsync each write.
 
 use std::path::Path;
 use std::time::Duration;

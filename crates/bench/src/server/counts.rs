@@ -2,6 +2,8 @@
 //!
 //! The counts exclude the start of the nodes and the loading of keys. They still depend on
 //! scheduling, which decides how many requests share a message or a commit.
+//!
+//! The nodes run with slowed clocks. The instructions exclude those of the kernel.
 
 use std::fs;
 use std::io::{Read as _, Write as _};

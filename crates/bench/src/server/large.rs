@@ -1,4 +1,7 @@
 //! Values of 1 MiB and a thousand clients, with small requests beside them.
+//!
+//! Clients both read and write the large values. With a fixed period, latency counts from the time
+//! at which a request was due.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! What is measured: our nodes, and the servers beside them, each on free ports and in a directory of its own.
+//!
+//! Our nodes have `storage.reserve_bytes = 0`, so their write-ahead log cannot grow as it does by
+//! default.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};

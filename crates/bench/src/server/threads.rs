@@ -1,4 +1,6 @@
 //! The effect of `node.threads` on throughput, and the share of CPU time that each thread takes.
+//!
+//! The settings do not alternate, so noise can explain a difference between them.
 
 use std::collections::BTreeMap;
 use std::path::Path;

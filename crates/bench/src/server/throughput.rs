@@ -1,4 +1,7 @@
 //! Writes and reads, one at a time and many, in memory and on disk.
+//!
+//! Our requests have level `QUORUM`, unless the row names another level. The CPU time is that of
+//! all server processes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

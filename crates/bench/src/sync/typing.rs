@@ -1,4 +1,6 @@
 //! The load: 100 documents, each with 10 clients that append single characters.
+//!
+//! The clients are spread over the nodes. One thread drives all clients, and applies every edit.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -7,6 +7,8 @@
 //! | loro | `import_batch` | `export` of all updates |
 //! | yrs | `apply_update`, in one transaction | `encode_state_as_update_v2` |
 //! | automerge | `apply_changes_batch` | `save_nocompress` |
+//!
+//! loro exports all updates, because its shallow snapshots cannot merge with older replicas.
 
 use automerge::transaction::Transactable;
 use automerge::{ActorId, AutoCommit, Change, ObjId, ObjType, ReadDoc, TextEncoding};

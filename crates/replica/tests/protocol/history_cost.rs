@@ -1,4 +1,11 @@
 //! The traffic of a cluster with a long history, compared with that of a new cluster.
+//!
+//! The tests count the bytes between three replicas and a forwarding node, but not CPU time. Every
+//! past incarnation has written. This command prints the figures for the longest histories:
+//!
+//! ```sh
+//! cargo test -p replica --test protocol history_cost:: -- --ignored --nocapture
+//! ```
 
 #![expect(clippy::disallowed_macros, reason = "the test prints its figures")]
 

@@ -3,6 +3,13 @@
 //! `services [NAME]` runs the rows whose names start with `NAME`. `KEYS` sets the number of keys that
 //! come and go, and `NODES` their nodes. Bytes are those of the loopback interface, so nothing else may
 //! use that.
+//!
+//! A full run takes hours. To select rows, append `-- NAME` to this command:
+//!
+//! ```sh
+//! cargo run --release --manifest-path crates/bench/Cargo.toml \
+//!     --no-default-features --features services --bin services
+//! ```
 
 #[path = "../../alloc.rs"]
 #[expect(dead_code, reason = "this program needs only the live bytes")]

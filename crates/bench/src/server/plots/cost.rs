@@ -1,4 +1,8 @@
 //! CPU time and memory against the number of keys, and against the number of nodes.
+//!
+//! Each point is one short run. CPU time includes background work, and memory includes the
+//! allocator's freed pages. A run can miss a checkpoint, so a point with many keys can understate
+//! the cost of `SET`. From five nodes on, the cluster is sharded, so nodes forward requests.
 
 use super::points::{Panel, Recorder};
 use super::{Plot, Run, required};

@@ -1,6 +1,12 @@
 //! Measures the longest pause that a client sees during layout changes, and the data that moves.
 //! A run lasts from `layout plan` until every node knows that the change is complete. The baseline
-//! starts three seconds later, and lasts as long. `docs/server/benchmarks.md` has the full method.
+//! starts three seconds later, and lasts as long.
+//!
+//! The cluster grows from one node to three and five, and shrinks to four. The first change raises
+//! the replication factor to 3. `REPLICAD_LAYOUT_KEYS` sets the number of keys, which are on disk.
+//! Eight clients alternate quorum `SET` and `GET` through all nodes in a closed loop, and no
+//! request may fail. Copying runs at the default rate. Local scans count the moved keys, so the
+//! count excludes retransmissions.
 //!
 //! ```sh
 //! cargo build --release -p replicad
