@@ -211,7 +211,9 @@ impl Backend for Fake {
         let state = self.state();
         match space {
             _ if state.forwards => false,
-            Space::Strings => state.values.contains_key(key),
+            Space::Strings => {
+                (state.stale_kinds).map_or(state.values.contains_key(key), |it| it.string)
+            }
             Space::Types => state.kinds(key).has_record(),
         }
     }

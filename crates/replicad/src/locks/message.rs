@@ -41,7 +41,8 @@ pub(super) struct Ticket {
 pub(crate) enum Sharing {
     /// The command holds the lock exclusively.
     Alone,
-    /// Commands that only compare and set the key's string share the lock. Ballots order them.
+    /// Commands that only compare and set or increment the key's string share the lock. Ballots
+    /// order them.
     Strings,
     /// Commands that create no string share the lock if this replica executes all their writes,
     /// which orders them. If the replica refuses a command, that command takes the lock alone.

@@ -99,6 +99,26 @@ fn increment_shares_the_lock_of_conditional_writes_only_for_a_string() {
 }
 
 #[test]
+fn increment_whose_string_is_gone_waits_for_the_whole_lock() {
+    let mut c = Connection::new();
+    c.script("SET n 5 PX 1 => OK");
+    let locks = c.node.locks().clone();
+    let other = locks.claim(b"n", locks.next_priority(), |_| Sharing::Strings);
+    // The local replica reports a string, which has expired when the increment runs.
+    let kinds = c.node.kinds(&"n".into());
+    c.node.state().stale_kinds = Some(kinds);
+    c.advance(1);
+    let Started::Waiting(mut reply) = c.start("INCR n") else {
+        panic!("a write waits")
+    };
+
+    assert_eq!((0..100).find_map(|_| poll(&mut reply)), None);
+    assert!(c.node.state().records.is_empty());
+    drop(other.expect("the node serves"));
+    assert_eq!(ready(&mut reply), Reply::Integer(1));
+}
+
+#[test]
 fn conditional_writes_are_atomic_steps_at_level_one() {
     let lines = [
         "SET k 1 NX",
