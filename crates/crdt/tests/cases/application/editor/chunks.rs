@@ -250,7 +250,8 @@ fn merging_grown_files_equals_merging_whole_states() {
             saved: SavePoint::default(),
             chunks: Vec::new(),
         }));
-        let (mut reader, mut expected) = (from_template(), from_template());
+        let mut reader = from_template();
+        let mut expected = from_template();
         for round in 0..4 {
             for writer in &mut writers {
                 writer.doc.change(|book| match round {
